@@ -33,6 +33,9 @@ struct LaunchPreparation {
             trustDomain: ownDomain, runs: arguments.action != .printConfiguration)
         // Without a runner nobody would ever say that it is ready.
         if arguments.action == .launch, !arguments.keepsChanges { configuration.readiness = nil }
+        if arguments.forwards, configuration.isGateway {
+            for index in configuration.publish.indices { configuration.publish[index].isForwarded = true }
+        }
         return configuration
     }
 
@@ -61,8 +64,7 @@ struct LaunchPreparation {
         let (command, executable) =
             if let image { (image.command, image.executable) } else { try hostProgram(configuration) }
         // As the caller, who may have the right to low ports, and before anything is started for nothing.
-        let published =
-            arguments.action == .launch ? try PublishedSockets.open(configuration.publish) : []
+        let published = arguments.action == .launch ? try PublishedSockets.open(for: configuration) : []
         if arguments.action == .launch {
             try LaunchPreparation.makeFolders(system, account)
             system = try SystemNode.meet(system, account)
@@ -179,6 +181,11 @@ struct LaunchPreparation {
     private func hostProgram(
         _ configuration: WorkloadConfiguration
     ) throws(LaunchFailure) -> ([SystemText], ExecutableImage) {
+        if configuration.isGateway {
+            // The sidecar is all that runs, and so the certificate names its executable.
+            let sidecar = SystemText(try programs.own("mesh-sidecar"))
+            return ([sidecar], ExecutableImage.open(sidecar))
+        }
         let folder = configuration.image.folder
         if !folder.isEmpty {
             try checked(chdir(folder), "can't begin in the folder \(folder)") { _ in

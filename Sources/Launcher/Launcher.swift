@@ -110,6 +110,11 @@ struct Launched {
         _ log: OutputLog?
     ) throws(LaunchFailure) {
         signals = try InheritedSignals.descriptor()
+        if plan.configuration.isGateway {
+            (builder, builderChannel, initChannel, start, notify) = (0, -1, -1, -1, nil)
+            for descriptor in plan.handed + plan.output { close(descriptor) }
+            return
+        }
         notify = try plan.notify.map { (notify) throws(LaunchFailure) in try NotifyRelay(notify) }
         let (builderChannel, buildersEnd) = try Packet.pair()
         let (initChannel, initsEnd) = try Packet.pair()

@@ -7,7 +7,6 @@ import Glibc
 package enum MeshProcess {
     /// Runs the verb that the arguments name, and ends the process.
     package static func run() -> Never {
-        if CommandLine.arguments.dropFirst().elementsEqual([ForwardRelay.verb]) { ForwardRelay.run() }
         if CommandLine.arguments.dropFirst().elementsEqual([StateRelay.verb]) { StateRelay.run() }
         if CommandLine.arguments.count == 3, CommandLine.arguments[1] == BlobServer.verb {
             BlobServer.run(CommandLine.arguments[2])

@@ -92,10 +92,13 @@ struct Status: Verb {
             let name = entry["protocol"].text ?? "?"
             let address = entry["address"].text.map { $0.contains(":") ? "[\($0)]" : $0 } ?? "*"
             let from = entry["from"].list.compactMap(\.text).joined(separator: ", ")
+            let callee = entry["workload"].text.map { $0 + ":" } ?? ""
+            let why =
+                entry["errno"].integer.map { errorText(Int32(clamping: $0)) } ?? entry["rule"].text ?? "?"
             table.add([
-                "\(address):\(entry["port"].integer ?? 0)/\(name)", "\(entry["to"].integer ?? 0)",
+                "\(address):\(entry["port"].integer ?? 0)/\(name)", "\(callee)\(entry["to"].integer ?? 0)",
                 from.isEmpty ? "everybody who reaches this host" : from,
-                entry["open"].bool == true ? "open" : "closed: \(entry["rule"].text ?? "?")",
+                entry["open"].bool == true ? "open" : "closed: \(why)",
                 "\(entry["clients"].integer ?? 0)",
             ])
         }

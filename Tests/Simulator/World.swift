@@ -227,7 +227,9 @@ extension World {
         case .joinStream(let flow):
             sidecars[index].flows[flow]?.isOffered = false
             sendChunk(flow, of: index)
-        case .deliver(let flow, _, _, let port, let permit): deliver(flow, port, permit, at: index)
+        case .deliver(let flow, _, _, let port, let permit),
+            .deliverClient(let flow, _, let port, let permit):
+            deliver(flow, port, permit, at: index)
         case .cut(let flow, let reason):
             note(index, "cut \(flow.number) \(reason.name)")
             sidecars[index].flows[flow] = nil

@@ -61,10 +61,7 @@ package struct ConfigurationOverrides: Equatable, Sendable {
         let image = texts.last { $0.key == "image" }?.text ?? leader?.image.name ?? file?.image.name ?? ""
         let program =
             (try? ImageName(parsing: image))?.lastPart ?? command.first ?? programs.first?.command.first ?? ""
-        guard !program.isEmpty || !runs else {
-            throw LaunchFailure(
-                "there is no command to run", fix: "add it after --, or \"command:\" to the config file")
-        }
+        let made: WorkloadConfiguration
         do throws(ConfigurationError) {
             let name = try workloadName(over: file, program: program, suffix: suffix)
             var configuration = file ?? WorkloadConfiguration(workload: name.workload)
@@ -81,10 +78,15 @@ package struct ConfigurationOverrides: Equatable, Sendable {
             try flags(in: name.workload.namespace, command: command, trustDomain: trustDomain)
                 .extend(&configuration)
             try check(configuration)
-            return configuration
+            made = configuration
         } catch {
             throw LaunchFailure(error)
         }
+        guard !program.isEmpty || !runs || made.isGateway else {
+            throw LaunchFailure(
+                "there is no command to run", fix: "add it after --, or \"command:\" to the config file")
+        }
+        return made
     }
 
     private func workloadName(

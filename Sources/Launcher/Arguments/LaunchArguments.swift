@@ -20,6 +20,8 @@ package struct LaunchArguments: Equatable, Sendable {
     /// What the program changes in an image's files is there at its next start.
     package var keepsChanges = false
     package var logsToStandardError = false
+    /// `mesh forward` hands the published sockets over by standard input.
+    package var forwards = false
     /// The words after `--`; empty to run the config file's command.
     package var command: [String] = []
 
@@ -94,6 +96,7 @@ package struct LaunchArguments: Equatable, Sendable {
         "-h": { $0.action = .help },
         "--dry-run": { $0.action = .dryRun },
         "--print-config": { $0.action = .printConfiguration },
+        "--forward": { $0.forwards = true },
         "--join": { $0.joins = true },
         "--keep-changes": { $0.keepsChanges = true },
         "--log-stderr": { $0.logsToStandardError = true },

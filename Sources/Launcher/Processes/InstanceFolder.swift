@@ -70,8 +70,8 @@ struct InstanceFolder {
         return gate
     }
 
-    /// Who runs here: `[process id, command's base name, start in milliseconds since 1970]`, for people
-    /// who look.
+    /// Who runs here: `[process id, command's base name, start in milliseconds since 1970, what the launcher
+    /// speaks]`.
     private static func launchRecord(_ plan: LaunchPlan) -> [UInt8] {
         var now = timespec()
         clock_gettime(CLOCK_REALTIME, &now)
@@ -79,6 +79,7 @@ struct InstanceFolder {
         return CBOR.array([
             .unsigned(UInt64(getpid())), .text(name),
             .unsigned(UInt64(now.tv_sec) * 1000 + UInt64(now.tv_nsec) / 1_000_000),
+            .unsigned(LaunchSpeech.own),
         ]).encoded()
     }
 

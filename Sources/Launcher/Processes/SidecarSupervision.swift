@@ -143,7 +143,7 @@ struct SidecarSupervision {
     /// Starts the next incarnation. A failure is tried again after the next pause.
     private mutating func restart(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
         restartAt = now &+ pause
-        guard network != nil else { return }
+        guard network != nil || plan.configuration.isGateway else { return }
         let (own, theirs) = try Packet.pair()
         defer { close(theirs) }
         let seed = SidecarSeed(executable: plan.sidecar, control: theirs, log: log, launcher: launcher)
@@ -235,10 +235,18 @@ struct SidecarSupervision {
         mesh_keep_tap(tap)
     }
 
+    /// Asks the sidecar to tell its callers that the program is about to end. False: it can't.
+    func leave() -> Bool {
+        guard isReady, control >= 0, speech >= LaunchSpeech.leaving else { return false }
+        send(.leave)
+        return true
+    }
+
     func finish(_ waitStatus: Int32) { send(.finish(waitStatus: waitStatus)) }
 
     private func begin() {
         send(.start(plan.sidecarStart(incarnation: incarnation, digest: digest, current: reloaded)))
+        guard !plan.configuration.isGateway else { return }
         for socket in plan.published { send(.published, [socket]) }
     }
 
@@ -255,7 +263,7 @@ struct SidecarSupervision {
     }
 
     /// A sidecar that can't be told is dead or dying, which is seen elsewhere.
-    private func send(_ message: LauncherMessage, _ descriptors: [Int32] = []) {
+    func send(_ message: LauncherMessage, _ descriptors: [Int32] = []) {
         guard control >= 0 else { return }
         Packet.send(message.encoded(), descriptors: descriptors, to: control)
     }

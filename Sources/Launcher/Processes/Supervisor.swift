@@ -7,6 +7,8 @@
 //   One loop waits for signals (all of them are blocked, and read from a descriptor), the builder's, the
 //   init's and the sidecar's messages, and the workload's notifications. In `starting` any failure, and
 //   any signal that would end a program, ends the launch. In `running` only the workload's end does.
+//
+//   A launch without a program has a sidecar alone, and ends by a signal.
 
 import CLinuxShims
 import Glibc
@@ -44,6 +46,10 @@ final class Supervisor {
     /// Of a workload with several programs, once it runs.
     private var group: ProgramGroup?
 
+    private var ports: GatewayPorts
+    /// When the program gets its stop signal though the sidecar hasn't said `left`, in nanoseconds.
+    private var leaveBy: UInt64?
+
     private var hasNetwork = false
     /// The workload's process id on the host, once it waits to begin.
     private var workload: pid_t = 0
@@ -78,12 +84,13 @@ final class Supervisor {
         start = launched.start
         notify = launched.notify
         self.sidecar = sidecar
+        ports = GatewayPorts(plan)
         readyBy = Clock.nanoseconds() &+ Supervisor.patience
         for descriptor in [builderChannel, initChannel] { Descriptors.makeNonBlocking(descriptor) }
     }
 
     func run() -> Outcome {
-        var polled = [pollfd](repeating: pollfd(fd: -1, events: Int16(POLLIN), revents: 0), count: 9)
+        var polled = [pollfd](repeating: pollfd(fd: -1, events: Int16(POLLIN), revents: 0), count: 10)
         while true {
             if let outcome { return outcome }
             polled[0].fd = signalDescriptor
@@ -96,9 +103,10 @@ final class Supervisor {
             // Whoever asks earlier waits until there is a program.
             polled[7].fd = isRunning ? folder.orders.listener : -1
             polled[8].fd = runner?.process ?? -1
+            polled[9].fd = isRunning ? ports.channel : -1
             if let group {
                 polled.replaceSubrange(
-                    9..., with: group.descriptors.map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) })
+                    10..., with: group.descriptors.map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) })
             }
             poll(&polled, nfds_t(polled.count), timeout())
             // Messages first: a process that has ended said why before.
@@ -110,7 +118,8 @@ final class Supervisor {
             if polled[6].revents != 0 { log?.take(1) }
             if polled[7].revents != 0 { admitOrders() }
             if polled[8].revents != 0 { runner?.runnerEnded(at: Clock.nanoseconds()) }
-            for entry in polled[9...] where entry.revents != 0 { group?.take(entry.fd) }
+            if polled[9].revents != 0, !ports.takeForwarded(for: sidecar) { endGateway() }
+            for entry in polled[10...] where entry.revents != 0 { group?.take(entry.fd) }
             if polled[0].revents != 0 { takeSignals() }
             actOnTime()
         }
@@ -119,7 +128,7 @@ final class Supervisor {
     // MARK: Time
 
     private func timeout() -> Int32 {
-        let dues = isRunning ? [sidecar.next, group?.next, tidyAt, runner?.next] : [readyBy]
+        let dues = isRunning ? [sidecar.next, group?.next, tidyAt, runner?.next, leaveBy] : [readyBy]
         guard let due = dues.compactMap({ $0 }).min() else { return -1 }
         let now = Clock.nanoseconds()
         return due <= now ? 0 : Int32(min((due - now) / 1_000_000 + 1, 60_000))
@@ -137,6 +146,7 @@ final class Supervisor {
         // Its own log is the place for what goes wrong meanwhile; the next try comes by itself.
         try? sidecar.act(at: now, launcher: launcher)
         if let due = tidyAt, now >= due { tidy() }
+        if let due = leaveBy, now >= due { left() }
         runner?.act(at: now)
         group?.act()
         if let status = group?.outcome, outcome == nil {
@@ -237,6 +247,10 @@ final class Supervisor {
         case .keep(let name): sidecar.keep(name, descriptors)
         case .release(let name): sidecar.release(name)
         case .goOn(let dial): sidecar.goOn(dial)
+        case .left: left()
+        case .openPort(let line): if plan.configuration.isGateway { ports.open(line, for: sidecar) }
+        case .keepPorts(let lines): ports.keep(lines)
+        case .clientRefused: ports.tellForward()
         case .unknown, nil: return
         }
     }
@@ -279,13 +293,19 @@ final class Supervisor {
     }
 
     private func beginIfPossible() {
-        guard !isRunning, outcome == nil, sidecar.isReady, hasNetwork, workload != 0 else { return }
+        guard !isRunning, outcome == nil, sidecar.isReady,
+            hasNetwork && workload != 0 || plan.configuration.isGateway
+        else { return }
         isRunning = true
-        _ = write(start, [1], 1)
-        close(start)
-        start = -1
-        if !plan.configuration.programs.isEmpty { group = ProgramGroup(plan, channel: initChannel) }
-        sidecar.workloadRuns(workload)
+        if plan.configuration.isGateway {
+            ports.tellForward()
+        } else {
+            _ = write(start, [1], 1)
+            close(start)
+            start = -1
+            if !plan.configuration.programs.isEmpty { group = ProgramGroup(plan, channel: initChannel) }
+            sidecar.workloadRuns(workload)
+        }
         tidyAt = Clock.nanoseconds() &+ Supervisor.tidyPause
         runner = RunnerWatch(plan.paths, at: Clock.nanoseconds())
     }
@@ -307,7 +327,10 @@ final class Supervisor {
             if signal.number == SIGXFSZ, signal.process == launcher { continue }
             switch SignalRoute(signal: signal.number, code: signal.code) {
             case .reap: reap()
-            case _ where !isRunning: takeEarly(signal.number)
+            case _ where !isRunning || plan.configuration.isGateway: takeEarly(signal.number)
+            case _
+            where signal.number == SIGTERM && signal.code == -1 && signal.value == LaunchSpeech.leaveValue:
+                leave()
             case let route where group != nil: passToPrograms(signal, route)
             case .ignore: continue
             case .forward:
@@ -317,6 +340,27 @@ final class Supervisor {
             case .forwardToStranger: order(.hangUp(signal: signal.number))
             }
         }
+    }
+
+    /// The runner ends this instance for another one: the callers hear of it before the program does.
+    private func leave() {
+        guard leaveBy == nil else { return }
+        leaveBy = Clock.nanoseconds() &+ Limits.leavingSpan.nanoseconds
+        if !sidecar.leave() { left() }
+    }
+
+    private func left() {
+        guard leaveBy != nil else { return }
+        leaveBy = nil
+        if group != nil {
+            group?.pass(SIGTERM, isLast: true)
+        } else {
+            order(.forward(signal: SIGTERM, value: nil))
+        }
+    }
+
+    private func endGateway() {
+        if outcome == nil { outcome = .workload(waitStatus: 0, complaint: nil) }
     }
 
     /// Programs in sessions of their own have nothing from the terminal, and hear of its keys here.

@@ -43,13 +43,13 @@ struct Forward: ParsableCommand {
         }
         let opened = try wanted.map { (port) throws(Complaint) in try OpenedPort(port) }
         let paths = options.place.paths
-        let launch = try ForwardLaunch(as: own, calling: wanted, in: paths)
+        let launch = try ForwardLaunch(as: own, calling: opened.map(\.forwarded), in: paths)
         var standing: ForwardStanding
         do throws(Complaint) {
             try launch.awaitRelay()
             standing = try ForwardStanding(own, launcher: launch.process, in: paths)
             try standing.check(wanted)
-            for port in opened { try launch.give(port, calledBy: own.namespace) }
+            for port in opened { try launch.give(port) }
         } catch {
             launch.end()
             throw error
@@ -96,9 +96,9 @@ struct Forward: ParsableCommand {
 
     // MARK: While it runs
 
-    /// Tells what is refused, until a signal comes or the relay has ended.
+    /// Tells what is refused, until a signal comes or the launch has ended.
     ///
-    /// - Returns: the signal; nil where the relay ended by itself.
+    /// - Returns: the signal; nil where the launch ended by itself.
     private static func wait(
         _ launch: ForwardLaunch, _ standing: inout ForwardStanding, _ ports: [ForwardedPort],
         _ signals: Int32
@@ -145,7 +145,7 @@ struct Forward: ParsableCommand {
 
     private static func die(by signal: Int32?) -> Never {
         guard let signal else {
-            StandardError.write("mesh: the relay has ended; start this again\n")
+            StandardError.write("mesh: mesh-launch has ended; start this again\n")
             Glibc.exit(1)
         }
         var taken = sigset_t()

@@ -1,4 +1,5 @@
-// The workload of `mesh forward`: a relay behind a sidecar of its own, which has the caller's name.
+// The workload of `mesh forward`: a launch without a program that has the caller's name, and whose published ports lead to
+// the callees.
 
 import CLinuxShims
 import Glibc
@@ -7,17 +8,26 @@ import SidecarProtocol
 struct ForwardLaunch {
     /// Of `mesh-launch`.
     let process: pid_t
-    /// To the relay.
+    /// To the launcher: sockets go there, and a byte comes when it is ready and for each client that wasn't served.
     let channel: Int32
-    /// What `mesh-launch` and the relay complain of.
+    /// What `mesh-launch` complains of.
     let complaints: Int32
+    private let lines: [(port: ForwardedPort, line: Publication)]
 
     /// Starts it in a process group of its own: what the terminal sends is for `mesh forward`, which sees to its end.
     init(as name: WorkloadName, calling ports: [ForwardedPort], in paths: MeshPaths) throws(Complaint) {
         let folder = ForwardLaunch.folder
-        var words = ["\(folder)/mesh-launch", "--name", name.description, "--join"]
+        var words = ["\(folder)/mesh-launch", "--name", name.description, "--join", "--forward"]
         for call in Set(ports.map { "\($0.callee):\($0.calleePort)" }).sorted() { words += ["--call", call] }
-        words += ["--", "\(folder)/mesh", ForwardRelay.verb]
+        lines = ports.enumerated().map { index, port in
+            // A listener that is no port of the host needs a number all the same.
+            let number = ServicePort(port.port ?? UInt16(index + 1), .tcp)
+            return (
+                port,
+                Publication(address: port.address, port: number, target: port.calleePort, callee: port.callee)
+            )
+        }
+        for (_, line) in lines { words += ["--publish", line.text] }
         var ends: [Int32] = [-1, -1]
         var pipe: [Int32] = [-1, -1]
         let type = Int32(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue)
@@ -72,7 +82,7 @@ struct ForwardLaunch {
         return process
     }
 
-    /// Waits until the relay runs; fails with what the launcher says where it ends before.
+    /// Waits until the sidecar is ready; fails with what the launcher says where it ends before.
     func awaitRelay() throws(Complaint) {
         var buffer = [UInt8](repeating: 0, count: 64)
         var said = ""
@@ -109,16 +119,16 @@ struct ForwardLaunch {
         return String(decoding: bytes, as: UTF8.self)
     }
 
-    func give(_ port: OpenedPort, calledBy namespace: String) throws(Complaint) {
-        let callee = MeshNames.spell(port.forwarded.callee, namespace: namespace)
-        let text = Array("\(callee):\(port.forwarded.calleePort)".utf8)
+    /// Hands over the listener for one of the ports that it was started with.
+    func give(_ port: OpenedPort, calledBy _: String = "") throws(Complaint) {
+        let text = Array((lines.first { $0.port == port.forwarded }?.line.text ?? "").utf8)
         defer { close(port.listener) }
         guard mesh_send(channel, text, text.count, [port.listener], 1) == text.count else {
-            throw Complaint("the relay is gone: \(errorText(errno))", fix: "try again")
+            throw Complaint("mesh-launch is gone: \(errorText(errno))", fix: "try again")
         }
     }
 
-    /// Ends the relay, and waits until everything that came with it is gone.
+    /// Ends the launch, and waits until everything that came with it is gone.
     func end() {
         close(channel)
         for signal in [SIGTERM, SIGKILL] {

@@ -1,4 +1,4 @@
-// How the relay's own sidecar sees its callees: whether they are there and take it, and what they refused since.
+// How the sidecar of `mesh forward` sees its callees: whether they are there and take it, and what they refused since.
 
 import SidecarProtocol
 

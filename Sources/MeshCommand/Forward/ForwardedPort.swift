@@ -10,7 +10,7 @@ struct ForwardedPort: Equatable {
     /// Of this host.
     let address: IPAddress
     /// Nil for the first free one from the callee's on.
-    let port: UInt16?
+    fileprivate(set) var port: UInt16?
 
     /// `[[ADDRESS:]PORT:]NAME:PORT`
     ///
@@ -39,7 +39,8 @@ struct ForwardedPort: Equatable {
         // What is left is what `publish` takes, too.
         let hasPort = last.utf8.allSatisfy { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }
         let place = (hasPort ? parts : parts + ["\(port.port)"]).joined(separator: ":")
-        guard let local = try? Publication(parsing: place), local.port == ServicePort(local.target, .tcp)
+        guard let local = try? Publication(parsing: place), local.port == ServicePort(local.target, .tcp),
+            local.callee == nil
         else {
             throw wrong
         }
@@ -67,11 +68,14 @@ struct OpenedPort {
     }
 
     init(_ forwarded: ForwardedPort) throws(Complaint) {
-        self.forwarded = forwarded
         guard let wanted = forwarded.port else {
             (port, listener) = try OpenedPort.firstFree(forwarded)
+            var settled = forwarded
+            settled.port = port
+            self.forwarded = settled
             return
         }
+        self.forwarded = forwarded
         port = wanted
         listener = OpenedPort.listen(forwarded.address, wanted)
         guard listener < 0 else { return }

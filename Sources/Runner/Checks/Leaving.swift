@@ -1,14 +1,36 @@
-// An instance that is to end, while others serve: callers go to those before its program hears of it.
+// An instance that ends while its workload goes on: callers turn to other instances, or wait for the next one, before the
+// program gets its stop signal. The launcher waits for them, so the runner doesn't.
 
+import CLinuxShims
 import Glibc
 import Placement
+import Primitives
 import SidecarProtocol
 
 extension Runner {
     /// Asks a launch to end.
     func leave(_ slot: Slot, _ process: pid_t) {
-        if isServedByOthers(slot) { instances.tell(process, isReady: false) }
+        if goesOn(slot.workload) {
+            if instances.speech(of: process) >= LaunchSpeech.leaving,
+                mesh_queue_signal(process, SIGTERM, LaunchSpeech.leaveValue) == 0
+            {
+                return keeper.postponeKill(of: slot, by: Limits.leavingSpan)
+            }
+            // A launch of an earlier release can only refuse its callers.
+            if isServedByOthers(slot) { instances.tell(process, isReady: false) }
+        }
         kill(process, SIGTERM)
+    }
+
+    /// Whether some instance is to serve after this one.
+    private func goesOn(_ name: WorkloadName) -> Bool {
+        guard !IdentityPattern.meshOwn.matches(name) else { return false }
+        if case .run(let wish, let isStopped, _)? = placing?.orders[PlacementOrder.key(of: name)]?.order
+            .subject
+        {
+            return !isStopped && wish.place.count != .number(0) && !wish.schedule.isSet
+        }
+        return keeper.kept[Slot(name)].map { $0.isWanted && !$0.wish.schedule.isSet } ?? false
     }
 
     private func isServedByOthers(_ slot: Slot) -> Bool {
@@ -16,5 +38,25 @@ extension Runner {
             other.slot != slot && other.isRunning && other.isReady
         }
         return isHere || placing?.placer.isServedElsewhere(slot.workload) == true
+    }
+}
+
+extension Keeper {
+    /// The stop timeout counts from the program's signal.
+    fileprivate mutating func postponeKill(of slot: Slot, by span: MonotonicTime.Span) {
+        guard case .ending(let process, let since, let killAt?)? = kept[slot]?.phase else { return }
+        kept[slot]?.phase = .ending(process: process, since: since, killAt: killAt + span)
+    }
+}
+
+extension InstanceSearch {
+    /// What its launcher knows (`LaunchSpeech`); 0 for one of an earlier release, and before it has begun.
+    fileprivate mutating func speech(of process: pid_t) -> UInt64 {
+        guard let orders = orders(of: process), let end = orders.lastIndex(of: "/"),
+            let record = OwnFile.read(orders[...end] + "launch", atMost: 4096),
+            case .array(let parts)? = try? CBOR(canonical: record), parts.count > 3,
+            case .unsigned(let speech) = parts[3]
+        else { return 0 }
+        return speech
     }
 }

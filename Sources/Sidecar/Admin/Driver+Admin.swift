@@ -56,7 +56,7 @@ extension Driver {
 
     private func flowsAnswer() -> AdminResponse {
         let now = Now.current()
-        let outside = door?.look().clients ?? []
+        let outside = door?.look() ?? []
         let live = core.liveFlows(at: now) + outside.compactMap { core.record(of: $0, at: now) }
         return .json { json in
             json.member("flows", array: live) { writer, record in
@@ -80,7 +80,8 @@ extension Driver {
     private func reload(_ body: [UInt8]) -> AdminResponse {
         let new: WorkloadConfiguration
         do {
-            new = try WorkloadConfiguration(canonical: body)
+            let read = try WorkloadConfiguration(canonical: body)
+            new = isGateway ? read.withoutRelay : read
         } catch {
             return .text(400, "the body isn't a configuration in canonical form: \(error)")
         }
@@ -98,7 +99,7 @@ extension Driver {
             if new.records == .required { records.begin() }
             exportSpans()
             do {
-                try InstanceFile.write(body, to: instanceFolder + "/" + MeshPaths.configurationName)
+                try InstanceFile.write(new.encoded(), to: instanceFolder + "/" + MeshPaths.configurationName)
             } catch {
                 logger.error("the reloaded configuration isn't kept for a replaced sidecar: \(error)")
             }

@@ -58,7 +58,8 @@ extension Driver {
         json.member("ready", stage == .ready && isCertified)
         json.member("address", core.ownAddress?.description)
         json.member("launcher_pid", getppid())
-        if let workloadProcess { json.member("workload_pid", workloadProcess) }
+        // Without a program this process does the work.
+        if let process = isGateway ? getpid() : workloadProcess { json.member("workload_pid", process) }
         json.member("sidecar_pid", getpid())
         json.member("uptime_seconds", uptime.milliseconds / 1000)
     }
@@ -87,8 +88,9 @@ extension Driver {
 
     /// What is open to the outside, to whom, and by which addresses the workload sees those who have come.
     private func writeDoor(to json: inout JSONWriter) {
-        guard !core.doorRules.entries.isEmpty else { return }
-        let seen = door?.look()
+        let standIns = standIns.all
+        guard !core.doorRules.entries.isEmpty || !standIns.isEmpty else { return }
+        let seen = door?.look() ?? []
         json.member("published", array: core.doorRules.entries) { writer, entry in
             let publication = entry.publication
             writer.object {
@@ -97,14 +99,20 @@ extension Driver {
                 $0.member("protocol", publication.port.protocol.description)
                 $0.member("to", publication.target)
                 $0.member("from", strings: publication.from.map(\.description))
-                $0.member("open", entry.decision.isAllowed)
+                if let callee = publication.callee { $0.member("workload", callee.description) }
+                let listens = !isGateway || gatewaySockets.socket(of: publication) >= 0
+                $0.member("listens", listens)
+                if let code = gatewaySockets.failure(of: publication) { $0.member("errno", code) }
+                $0.member("open", entry.decision.isAllowed && listens)
                 $0.member("rule", entry.decision.rule)
                 $0.member(
                     "clients",
-                    UInt64(seen?.clients.count { $0.rule == entry.decision.rule } ?? 0))
+                    UInt64(
+                        seen.count { $0.rule == entry.decision.rule }
+                            + clients.values.count { $0.line.hasSocket(of: publication) }))
             }
         }
-        json.member("stand_ins", array: seen?.standIns ?? []) { writer, pair in
+        json.member("stand_ins", array: standIns) { writer, pair in
             writer.object {
                 $0.member("address", pair.address.description)
                 $0.member("client", pair.client.description)

@@ -11,17 +11,19 @@ extension Door {
 
     func accept(_ index: Int) {
         for _ in 0..<64 {
-            guard connectionCount < connectionsMaximum else { return stopAccepting() }
-            guard let (socket, source) = RawSocket.accept(from: listeners[index].descriptor) else {
+            guard hasRoom(index) else { return stopAccepting(index) }
+            guard let (socket, peer) = RawSocket.accept(from: listeners[index].descriptor) else {
                 if errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM {
                     usleep(10_000)
                 }
                 return
             }
-            guard let source, let entry = listeners[index].entry, Int(socket) < descriptorsMaximum else {
+            guard let entry = listeners[index].entry, Int(socket) < descriptorsMaximum else {
                 RawSocket.abort(socket)
                 continue
             }
+            // A client of a unix socket has no address.
+            let source = peer ?? Endpoint(IPAddress(v4: 0x7F00_0001), 0)
             let expectsHeader = rules.entries[entry].publication.expectsHeader
             let connection = make(index, socket, source, expectsHeader ? .greeting : .connecting)
             keep(connection, as: socket)
@@ -34,21 +36,27 @@ extension Door {
         }
     }
 
+    private func hasRoom(_ index: Int) -> Bool {
+        let all = listeners.filter { $0.isOpen && $0.isStream }.map { $0.load.count }
+        return PortShares(maximum: connectionsMaximum).hasRoom(own: listeners[index].load.count, all: all)
+    }
+
     /// The rest stays in the kernel's queue, until some have gone.
-    func stopAccepting() {
-        guard !isFull else { return }
-        isFull = true
-        log("\(connectionCount) clients from outside are connected, more wait until some have gone")
-        for listener in listeners where listener.isOpen && listener.isStream {
-            _ = mesh_epoll_want(epoll, listener.descriptor, 0, 1)
-        }
+    private func stopAccepting(_ index: Int) {
+        listeners[index].isFull = true
+        _ = mesh_epoll_want(epoll, listeners[index].descriptor, 0, 1)
+        let now = Now.current().monotonic
+        guard now >= nextFullWarning, let entry = listeners[index].entry else { return }
+        nextFullWarning = now + .seconds(10)
+        log(
+            "\(listeners[index].load.count) clients from outside are connected to port "
+                + "\(rules.entries[entry].publication.port), more wait until some have gone")
     }
 
     func acceptAgain() {
-        guard isFull, connectionCount < connectionsMaximum - connectionsMaximum / 16 else { return }
-        isFull = false
-        for listener in listeners where listener.isOpen && listener.isStream {
-            _ = mesh_epoll_want(epoll, listener.descriptor, UInt32(MESH_READY_IN), 0)
+        for index in listeners.indices where listeners[index].isFull && hasRoom(index) {
+            listeners[index].isFull = false
+            _ = mesh_epoll_want(epoll, listeners[index].descriptor, UInt32(MESH_READY_IN), 0)
         }
     }
 
@@ -57,13 +65,13 @@ extension Door {
     ) -> UnsafeMutablePointer<DoorConnection> {
         let connection = spare.popLast() ?? .allocate(capacity: 1)
         lastNumber += 1
-        connectionCount += 1
+        listeners[listener].load.add(1)
         connection.initialize(
             to: DoorConnection(
                 number: lastNumber, listener: listener, client: socket, source: source, stage: stage,
                 since: Now.current().monotonic))
         connection.pointee.route =
-            isSeenAsItself(source) ? listeners[listener].route : listeners[listener].standInRoute
+            ways.isSeenAsItself(source) ? listeners[listener].route : listeners[listener].standInRoute
         return connection
     }
 
@@ -81,7 +89,28 @@ extension Door {
             }
             return drop(connection, isReset: true)
         }
-        dial(connection)
+        guard let line = line(of: connection), line.callee != nil else { return dial(connection) }
+        handOver(connection, by: line)
+    }
+
+    /// The event loop carries the connections that lead to a callee.
+    private func handOver(_ connection: UnsafeMutablePointer<DoorConnection>, by line: Publication) {
+        let socket = connection.pointee.client
+        if line.expectsHeader { _ = mesh_epoll_want(epoll, socket, 0, 1) }
+        arrivals.append(
+            DoorArrival(
+                socket: socket, client: connection.pointee.source, line: line,
+                header: header(of: connection), load: listeners[connection.pointee.listener].load))
+        byDescriptor[Int(socket)] = nil
+        connection.pointee.number = 0
+        spare.append(connection)
+    }
+
+    /// What the program is told of its client; empty for nothing.
+    private func header(of connection: UnsafeMutablePointer<DoorConnection>) -> [UInt8] {
+        guard let kind = line(of: connection)?.header, kind != .none else { return [] }
+        let server = RawSocket.localEndpoint(of: connection.pointee.client) ?? connection.pointee.source
+        return ProxyProtocol.header(kind, from: connection.pointee.source, to: server)
     }
 
     /// The header of a client that speaks for others.
@@ -123,7 +152,7 @@ extension Door {
 
     /// Returns 0 or an errno; the socket is there where it is 0, EISCONN, EINPROGRESS or EALREADY.
     func connect(_ connection: UnsafeMutablePointer<DoorConnection>, by route: DoorRoute) -> Int32 {
-        guard let way = way(for: connection.pointee.source, by: route, to: target(of: connection)),
+        guard let way = ways.way(for: connection.pointee.source, by: route, to: target(of: connection)),
             let socket = try? sockets.take(way.kind)
         else { return EHOSTUNREACH }
         guard Int(socket) < descriptorsMaximum else {
@@ -145,34 +174,15 @@ extension Door {
         return code
     }
 
+    func line(of connection: UnsafeMutablePointer<DoorConnection>) -> Publication? {
+        listeners[connection.pointee.listener].entry.map { rules.entries[$0].publication }
+    }
+
     func target(of connection: UnsafeMutablePointer<DoorConnection>) -> UInt16 {
-        listeners[connection.pointee.listener].entry.map { rules.entries[$0].publication.target } ?? 0
+        line(of: connection)?.target ?? 0
     }
 
-    /// Whether the workload can see a client by the address that it has.
-    private func isSeenAsItself(_ client: Endpoint) -> Bool {
-        // Of 198.18.0.0/15, nothing comes from outside that the workload wouldn't take for the mesh.
-        isVeth && client.address.isIPv4 && !client.address.isOfHostAlone
-            && (client.address.v4 ?? 0) & ReservedAddress.networkMask != ReservedAddress.network
-    }
-
-    /// Nil where there is no such way for this client.
-    func way(for client: Endpoint, by route: DoorRoute, to port: UInt16) -> WorkloadRoute? {
-        switch route {
-        case .client:
-            guard isSeenAsItself(client) else { return nil }
-            return .own(DoorAddress.v4, from: client, to: port)
-        case .standIn:
-            return rules.own.map {
-                .local($0, from: Endpoint(standIns.address(for: client.address), client.port), to: port)
-            }
-        case .loopback:
-            let source = Endpoint(standIns.address(for: client.address), client.port)
-            return .local(IPAddress(v4: 0x7F00_0001), from: source, to: port)
-        case .loopbackV6:
-            return .local(IPAddress(high: 0, low: 1), from: Endpoint(IPAddress(high: 0, low: 1), 0), to: port)
-        }
-    }
+    var ways: ClientWays { ClientWays(isVeth: isVeth, own: rules.own, standIns: standIns) }
 
     func refusedByProgram(_ connection: UnsafeMutablePointer<DoorConnection>) {
         let index = connection.pointee.listener
@@ -188,23 +198,14 @@ extension Door {
     func joined(_ connection: UnsafeMutablePointer<DoorConnection>) {
         let index = connection.pointee.listener
         listeners[index].hasBeenReached = true
-        if isSeenAsItself(connection.pointee.source) {
+        if ways.isSeenAsItself(connection.pointee.source) {
             listeners[index].route = connection.pointee.route
         } else {
             listeners[index].standInRoute = connection.pointee.route
         }
         connection.pointee.stage = .open
-        if let entry = listeners[index].entry {
-            let publication = rules.entries[entry].publication
-            if publication.header != .none {
-                let server =
-                    RawSocket.localEndpoint(of: connection.pointee.client) ?? connection.pointee.source
-                let header = ProxyProtocol.header(
-                    publication.header, from: connection.pointee.source, to: server)
-                header.withUnsafeBytes { connection.pointee.toWorkload.append($0) }
-                _ = connection.pointee.toWorkload.send(to: connection.pointee.workload)
-            }
-        }
+        header(of: connection).withUnsafeBytes { connection.pointee.toWorkload.append($0) }
+        _ = connection.pointee.toWorkload.send(to: connection.pointee.workload)
         note(.opened, connection)
         // What is there already is told at once. A client that spoke for others is known already, and its bytes too.
         _ = mesh_epoll_want(epoll, connection.pointee.workload, Door.both, 0)

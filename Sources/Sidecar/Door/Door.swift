@@ -11,6 +11,8 @@
 //   the values: before it moves a byte the thread compares it, and where there is a newer one it takes that first, and
 //   ends every connection that is no longer allowed.
 //
+//   A connection to a port that leads to a callee is only accepted and decided here. The event loop carries it as a flow.
+//
 //   Descriptors are asked for once (edge-triggered). So whoever stops before a socket is empty must come back by itself:
 //   `again`, or the other side's readiness to take more.
 
@@ -34,13 +36,16 @@ final class Door: @unchecked Sendable {
         var route = DoorRoute.client
         var standInRoute = DoorRoute.standIn
         var hasBeenReached = false
+        let load = PortLoad()
+        /// It has its share of the connections, and more wait in the kernel's queue.
+        var isFull = false
     }
 
     private let lock = ThreadLock()
     private var inbox: [() -> Void] = []
     private let epoch = Atomic<UInt64>(0)
     private let pipe: (Int32, Int32)
-    private let tell: @Sendable ([DoorReport]) -> Void
+    private let tell: @Sendable ([DoorReport], [DoorArrival]) -> Void
     let log: @Sendable (String) -> Void
     let connectionsMaximum: Int
 
@@ -52,8 +57,9 @@ final class Door: @unchecked Sendable {
     var rules = DoorRules()
     private var seenEpoch: UInt64 = 0
     var listeners: [Socket] = []
-    var standIns = StandIns()
+    let standIns: SharedStandIns
     var reports: [DoorReport] = []
+    var arrivals: [DoorArrival] = []
     /// Until then a refusal is a program that is still starting.
     var patience = MonotonicTime(nanoseconds: .max)
     var byDescriptor: UnsafeMutablePointer<UnsafeMutablePointer<DoorConnection>?>
@@ -61,13 +67,12 @@ final class Door: @unchecked Sendable {
     /// No connection has one above it.
     var highestDescriptor = 0
     var spare: [UnsafeMutablePointer<DoorConnection>] = []
-    var connectionCount = 0
     var lastNumber: UInt64 = 0
     var again: [(UnsafeMutablePointer<DoorConnection>, UInt64, isFromClient: Bool)] = []
     /// Connections whose program isn't there yet.
     var waiting: [(UnsafeMutablePointer<DoorConnection>, UInt64)] = []
     var greeting: [(UnsafeMutablePointer<DoorConnection>, UInt64)] = []
-    var isFull = false
+    var nextFullWarning = MonotonicTime(nanoseconds: 0)
     /// Clients that were refused since the last rules; one record each.
     var refused: Set<IPAddress> = []
     lazy var datagrams = DoorDatagrams(self)
@@ -79,8 +84,9 @@ final class Door: @unchecked Sendable {
     static let ended: UInt32 = 0x2000 | UInt32(MESH_READY_ERR) | UInt32(MESH_READY_HUP)
 
     init(
-        sockets: NamespaceThread, isVeth: Bool, descriptorsMaximum: Int,
-        log: @escaping @Sendable (String) -> Void, report: @escaping @Sendable ([DoorReport]) -> Void
+        sockets: NamespaceThread, isVeth: Bool, standIns: SharedStandIns, descriptorsMaximum: Int,
+        log: @escaping @Sendable (String) -> Void,
+        report: @escaping @Sendable ([DoorReport], [DoorArrival]) -> Void
     ) throws(SystemError) {
         var ends: [Int32] = [-1, -1]
         epoll = mesh_epoll_create()
@@ -88,13 +94,15 @@ final class Door: @unchecked Sendable {
         pipe = (ends[0], ends[1])
         self.sockets = sockets
         self.isVeth = isVeth
+        self.standIns = standIns
         tell = report
         self.log = log
         self.descriptorsMaximum = descriptorsMaximum
         // Two descriptors each, and half of all are the mesh's own flows'.
         connectionsMaximum = min(Limits.doorConnectionsMaximum, max(64, descriptorsMaximum / 4))
-        byDescriptor = .allocate(capacity: descriptorsMaximum)
-        byDescriptor.initialize(repeating: nil, count: descriptorsMaximum)
+        // Zero is nil, and pages that are never written take no memory.
+        byDescriptor = calloc(descriptorsMaximum, MemoryLayout<UnsafeRawPointer>.stride)
+            .bindMemory(to: UnsafeMutablePointer<DoorConnection>?.self, capacity: descriptorsMaximum)
         _ = mesh_epoll_want(epoll, pipe.0, UInt32(MESH_READY_IN), 0)
         try startThread(named: "mesh-door", stackBytes: 512 << 10) { self.run() }
     }
@@ -103,16 +111,24 @@ final class Door: @unchecked Sendable {
 
     /// Decides by `rules` from now on, also of those who are in.
     ///
-    /// - Parameter sockets: one for each of their entries; -1 where it couldn't be opened.
-    func use(_ rules: DoorRules, _ sockets: [Int32]) {
+    /// - Parameters:
+    ///   - sockets: one for each of their entries; -1 where it couldn't be opened.
+    ///   - unused: sockets that the door is to close.
+    func use(_ rules: DoorRules, _ sockets: [Int32], closing unused: [Int32] = []) {
         epoch.add(1, ordering: .releasing)
-        post { [self] in adopt(rules, sockets) }
+        post { [self] in
+            adopt(rules, sockets)
+            for index in listeners.indices where unused.contains(listeners[index].descriptor) {
+                listeners[index].descriptor = -1
+            }
+            for socket in unused { close(socket) }
+        }
     }
 
     func programRuns(patience: MonotonicTime) { post { [self] in self.patience = patience } }
 
-    /// Who is in at this moment, and the addresses that stand for clients.
-    func look() -> (clients: [DoorReport], standIns: [(address: IPAddress, client: IPAddress)]) {
+    /// The clients that are connected to the own program at this moment.
+    func look() -> [DoorReport] {
         let answer = Answer()
         post { [self] in
             var clients: [DoorReport] = []
@@ -122,14 +138,14 @@ final class Door: @unchecked Sendable {
                 else { continue }
                 clients.append(report(.opened, connection, since: Now.current().monotonic))
             }
-            answer.give((clients + datagrams.all, standIns.all))
+            answer.give(clients + datagrams.all)
         }
-        return answer.take() ?? ([], [])
+        return answer.take() ?? []
     }
 
     /// What the thread says to one that waits for it.
     private final class Answer: @unchecked Sendable {
-        typealias Value = (clients: [DoorReport], standIns: [(address: IPAddress, client: IPAddress)])
+        typealias Value = [DoorReport]
         private let lock = ThreadLock()
         private var value: Value?
 
@@ -169,7 +185,7 @@ final class Door: @unchecked Sendable {
 
     var pause: Int32 {
         if !again.isEmpty { return 0 }
-        if !waiting.isEmpty { return 5 }
+        if !waiting.isEmpty || listeners.contains(where: \.isFull) { return 5 }
         return greeting.isEmpty && datagrams.isEmpty ? -1 : 1_000
     }
 
@@ -189,7 +205,7 @@ final class Door: @unchecked Sendable {
         if let connection = byDescriptor[Int(descriptor)] {
             return changed(connection, descriptor, readiness.events)
         }
-        if let index = listeners.firstIndex(where: { $0.descriptor == descriptor }) {
+        if let index = listeners.firstIndex(where: { $0.descriptor == descriptor && $0.isOpen }) {
             if listeners[index].isStream { accept(index) } else { datagrams.receive(index) }
         } else {
             datagrams.answer(descriptor)
@@ -197,8 +213,9 @@ final class Door: @unchecked Sendable {
     }
 
     func tellCore() {
-        guard !reports.isEmpty else { return }
-        tell(reports)
+        guard !reports.isEmpty || !arrivals.isEmpty else { return }
+        tell(reports, arrivals)
+        arrivals = []
         reports.removeAll(keepingCapacity: true)
     }
 
@@ -213,7 +230,12 @@ final class Door: @unchecked Sendable {
                 listeners[index].entry = entry
             } else {
                 let isStream = rules.entries[entry].publication.port.protocol == .tcp
-                listeners.append(Socket(descriptor: socket, isStream: isStream, entry: entry))
+                let listener = Socket(descriptor: socket, isStream: isStream, entry: entry)
+                if let free = listeners.firstIndex(where: { $0.descriptor < 0 }) {
+                    listeners[free] = listener
+                } else {
+                    listeners.append(listener)
+                }
             }
         }
         for index in listeners.indices { listen(index, listeners[index].entry != nil) }
@@ -231,6 +253,7 @@ final class Door: @unchecked Sendable {
         let socket = listeners[index]
         guard socket.isOpen != isWanted else { return }
         listeners[index].isOpen = isWanted
+        listeners[index].isFull = false
         if socket.isStream, isWanted { Glibc.listen(socket.descriptor, 4_096) }
         if isWanted {
             _ = mesh_epoll_want(epoll, socket.descriptor, UInt32(MESH_READY_IN), 0)
@@ -270,6 +293,7 @@ final class Door: @unchecked Sendable {
             }
         }
         datagrams.sweep(at: now)
+        acceptAgain()
     }
 
     // MARK: The end
@@ -287,9 +311,8 @@ final class Door: @unchecked Sendable {
         connection.pointee.toClient.clear()
         connection.pointee.toWorkload.clear()
         connection.pointee.number = 0
-        connectionCount -= 1
+        listeners[connection.pointee.listener].load.add(-1)
         spare.append(connection)
-        acceptAgain()
     }
 
     func note(
@@ -308,7 +331,8 @@ final class Door: @unchecked Sendable {
             event, client: connection.pointee.source, port: ServicePort(target(of: connection), .tcp),
             rule: rule ?? decision(of: connection).rule, sent: connection.pointee.sent,
             received: connection.pointee.received,
-            milliseconds: now.map { ($0 - connection.pointee.since).milliseconds } ?? 0)
+            milliseconds: now.map { ($0 - connection.pointee.since).milliseconds } ?? 0,
+            callee: line(of: connection)?.callee)
     }
 }
 

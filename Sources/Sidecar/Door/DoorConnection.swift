@@ -4,6 +4,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import Synchronization
 
 struct DoorConnection {
     enum Stage {
@@ -40,6 +41,25 @@ struct DoorConnection {
         self.stage = stage
         self.since = since
     }
+}
+
+/// How many connections a published port has. The event loop counts down those that it was handed.
+final class PortLoad: Sendable {
+    private let connections = Atomic(0)
+
+    var count: Int { connections.load(ordering: .relaxed) }
+
+    func add(_ number: Int) { connections.add(number, ordering: .relaxed) }
+}
+
+/// A client's connection that leads to a callee, on its way to the event loop.
+struct DoorArrival: Sendable {
+    let socket: Int32
+    let client: Endpoint
+    let line: Publication
+    /// Of the PROXY protocol; empty for none.
+    let header: [UInt8]
+    let load: PortLoad
 }
 
 /// From which address the workload sees a client, and where it is thought to listen; in the order in which they are

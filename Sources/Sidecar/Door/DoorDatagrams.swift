@@ -135,7 +135,8 @@ final class DoorDatagrams {
     private func open(_ association: Association) {
         close(association)
         guard
-            let way = door.way(for: association.key.client, by: association.route, to: association.port.port)
+            let way = door.ways.way(
+                for: association.key.client, by: association.route, to: association.port.port)
         else { return }
         var kind = way.kind
         kind.use = .datagrams
@@ -192,7 +193,7 @@ final class DoorDatagrams {
 }
 
 extension Endpoint {
-    fileprivate init?(_ ends: mesh_datagram_ends) {
+    init?(_ ends: mesh_datagram_ends) {
         let endpoint = withUnsafeBytes(of: ends.peer) {
             Endpoint(raw: UnsafeRawBufferPointer(rebasing: $0[..<Int(min(28, ends.peer_size))]))
         }

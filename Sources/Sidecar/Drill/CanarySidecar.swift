@@ -116,6 +116,7 @@ final class CanarySidecar: PeerLinkDelegate {
         case .withdraw, .subscribe, .unsubscribe, .renewCredential, .persistAddresses, .answer, .lookUp,
             .listen,
             .unlisten, .allowEgress, .revokeEgress, .allowEgressRange, .revokeEgressRange, .openDoor,
+            .deliverClient,
             .findPorts, .probe, .sayWhenSeen, .releaseDial, .joinStream, .record, .log, .askForCall,
             .callBack,
             .stopped,

@@ -124,6 +124,7 @@ extension Driver: DatagramOwner {
         isSweepScheduled = false
         let now = Now.current().monotonic
         for listener in datagramListeners.values { listener.sweep(at: now) }
+        for port in publishedDatagrams.values { port.listener.sweep(at: now) }
         endAssociations(idleFor: Limits.associationIdle, at: now)
         if !associations.isEmpty { sweepLater() }
     }

@@ -16,16 +16,19 @@ extension Driver {
     }
 
     func openDoor(_ rules: DoorRules) {
-        guard let network else {
+        guard network != nil || isGateway else {
             earlyDoorRules = rules
             return
         }
         // Most workloads publish nothing: no thread and no tables for them.
         guard door != nil || !rules.entries.isEmpty else { return }
         do {
-            let door = try self.door ?? makeDoor(isVeth: network.datapath == .veth)
+            let door = try self.door ?? makeDoor(isVeth: network?.datapath == .veth)
             self.door = door
-            door.use(rules, rules.entries.map { publishedSocket(for: $0.publication) })
+            let lines = rules.entries.map(\.publication)
+            let unused = isGateway ? keepPorts(of: lines) : []
+            let sockets = lines.map { isGateway ? gatewaySockets.socket(of: $0) : publishedSocket(for: $0) }
+            door.use(rules, takeDatagramSockets(lines, sockets), closing: unused)
         } catch {
             logger.error("published ports can't be served: \(error)")
         }
@@ -35,9 +38,15 @@ extension Driver {
         let bound = NIOLoopBound(self, eventLoop: loop)
         let (loop, logger) = (self.loop, self.logger)
         let door = try Door(
-            sockets: sockets, isVeth: isVeth, descriptorsMaximum: counters.descriptorsMaximum,
+            sockets: sockets, isVeth: isVeth, standIns: standIns,
+            descriptorsMaximum: counters.descriptorsMaximum,
             log: { logger.warning("\($0)") },
-            report: { reports in loop.execute { bound.value.feed(.cameToDoor(reports)) } })
+            report: { reports, arrivals in
+                loop.execute {
+                    if !reports.isEmpty { bound.value.feed(.cameToDoor(reports)) }
+                    for arrival in arrivals { bound.value.arrived(arrival) }
+                }
+            })
         if workloadProcess != nil {
             // Ports that are published later: what is left of the time in which the program may still be starting.
             let left = UInt64(max(0, (startPatience - .now()).nanoseconds))
@@ -48,6 +57,10 @@ extension Driver {
 
     /// Why a new configuration can't be had: a port that this host doesn't give.
     func publishingProblem(_ configuration: WorkloadConfiguration) -> String? {
+        if isGateway, !configuration.isGateway {
+            return
+                "publish: a launch without a program needs ports that all name a workload, as in 80:web:8080"
+        }
         guard network != nil else { return nil }
         for publication in configuration.publish where publishedSocket(for: publication) < 0 {
             return

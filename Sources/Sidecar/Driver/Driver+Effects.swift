@@ -36,7 +36,9 @@ extension Driver {
         case .offerStream(let flow, let link, let open, let permit): offerStream(flow, link, open, permit)
         case .joinStream(let flow): joinStream(flow)
         case .deliver(let flow, let source, let localSource, let port, let permit):
-            deliver(flow, from: source, or: localSource, to: port, permit)
+            deliver(flow, to: port, by: routes(to: port, from: source, or: localSource), permit)
+        case .deliverClient(let flow, let client, let port, let permit):
+            deliver(flow, to: port, by: routes(to: port, of: client), permit)
         case .cut(let flow, let reason):
             cut(flow, reason)
             note(cut: reason)
@@ -91,6 +93,7 @@ extension Driver {
     // MARK: Listeners
 
     private func listen(_ address: IPAddress, _ port: ServicePort) {
+        guard !isGateway else { return }
         // Its files can be read, and other replicas heard, before the workload has a network.
         if Endpoint(address, port.port) == SidecarCore.stateEndpoint { startState() }
         guard let network else { return earlyListeners.append((address, port)) }
@@ -107,6 +110,7 @@ extension Driver {
     }
 
     private func unlisten(_ address: IPAddress, _ port: ServicePort) {
+        guard !isGateway else { return }
         earlyListeners.removeAll { $0 == (address, port) }
         if network?.datapath == .slirp { return unlistenInStack(address, port) }
         switch port.protocol {

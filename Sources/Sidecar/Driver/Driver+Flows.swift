@@ -74,20 +74,16 @@ extension Driver: FlowOwner {
 
     // MARK: Inbound
 
-    func deliver(
-        _ id: FlowHandle, from source: Endpoint, or localSource: Endpoint, to port: ServicePort,
-        _ permit: FlowPermit
-    ) {
+    func deliver(_ id: FlowHandle, to port: ServicePort, by routes: WorkloadRoutes, _ permit: FlowPermit) {
         guard let opening, opening.flow == id, !opening.lendsSocket || hasRoomToBorrow else {
             return feed(.deliveryFailed(id, .limit))
         }
         if port.areChannels { return channels.hear(id, on: opening.link, opening.stream, permit) }
         if port.protocol == .udp {
-            return deliverDatagrams(
-                id, opening.link, opening.stream, routes(to: port, from: source, or: localSource), permit)
+            return deliverDatagrams(id, opening.link, opening.stream, routes, permit)
         }
         let connector = WorkloadConnector(
-            routes: routes(to: port, from: source, or: localSource), loop: loop, sockets: sockets,
+            routes: routes, loop: loop, sockets: sockets,
             patience: portsSeenUp.contains(port) ? .now() : startPatience
         ) { [unowned self] outcome in
             switch outcome {
@@ -116,7 +112,7 @@ extension Driver: FlowOwner {
         for link in links.values { link.send(.borrows(isBorrowing)) }
     }
 
-    private func routes(
+    func routes(
         to port: ServicePort, from source: Endpoint, or localSource: Endpoint
     ) -> WorkloadRoutes {
         let place = core.place(of: port)
@@ -124,6 +120,19 @@ extension Driver: FlowOwner {
             to: place.port, own: place.address, from: source, or: localSource,
             isVeth: network?.datapath == .veth
         ) { [unowned self] in core.ipv6Twin(of: $0) }
+    }
+
+    /// For a client that came by a gateway: the program sees it as one of its own published ports.
+    func routes(to port: ServicePort, of client: Endpoint) -> WorkloadRoutes {
+        let place = core.place(of: port)
+        let ways = ClientWays(
+            isVeth: network?.datapath == .veth && port.protocol == .tcp, own: place.address,
+            standIns: standIns)
+        var routes = WorkloadRoutes(ways.way(for: client, by: .client, to: place.port).map { [$0] } ?? [])
+        routes.rest = {
+            DoorRoute.allCases.dropFirst().compactMap { ways.way(for: client, by: $0, to: place.port) }
+        }
+        return routes
     }
 
     /// The workload took the connection.
@@ -214,6 +223,7 @@ extension Driver: FlowOwner {
         remove(id)?.cut(reason)
         channels.cut(id)
         forgetAssociation(id)
+        clientLeft(id, reason)
         trimLater()
     }
 
@@ -221,6 +231,7 @@ extension Driver: FlowOwner {
         guard remove(flow.handle) != nil else { return }
         offers[flow.handle] = nil
         forgetAssociation(flow.handle)
+        clientLeft(flow.handle, reason)
         feed(.flowEnded(flow.handle, reason))
         trimLater()
     }

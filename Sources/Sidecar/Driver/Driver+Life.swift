@@ -17,7 +17,7 @@ extension Driver {
             try takeStateSlot()
             // First, since the issuer then works beside this process.
             requestCredential()
-            try sockets.start()
+            try sockets.start(hasNetwork: !isGateway)
             Confinement.stayOnHost()
             peerListener = try PeerListener(
                 core.configuration, on: loop, local: paths.peersSocket(of: launch.instance),
@@ -66,6 +66,8 @@ extension Driver {
             if version >= LaunchSpeech.keeping { meshListeners.beginKeeping() }
         case .message(.kept(let name), let socket): meshListeners.take(name, socket)
         case .message(.dials, _): holdsDials = true
+        case .message(.leave, _): leave()
+        case .message(.port(let line, let failure), let socket): portCame(line, socket, failure: failure)
         case .message(.unknown, _): break
         case .message(.workload(let process), _):
             workloadProcess = process
@@ -103,15 +105,18 @@ extension Driver {
     /// The workload may run once names resolve, its configured listeners are there, peers can be reached and
     /// reach us, and its state, where it has one, can be opened.
     func becomeReady() {
-        guard stage == .starting, network != nil, credentials != nil, !isStateAwaited,
+        guard stage == .starting, network != nil || isGateway, credentials != nil, !isStateAwaited,
             !isMeetingCallees()
         else { return }
         stage = .ready
         idleMemory.worked()
         startStack()
+        // `mesh forward` asks as soon as it hears of it, and a program shouldn't wait for this.
+        if isGateway { openAdmin() }
         tellLauncher(.ready)
-        openAdmin()
-        logger.info("\(workload) ready on \(network?.datapath.rawValue ?? "")")
+        if !isGateway { openAdmin() }
+        logger.info(
+            "\(workload) ready \(network.map { "on \($0.datapath.rawValue)" } ?? "without a program")")
         if SecretMemory.pages.unlocked > 0 {
             logger.warning("keys may be swapped out: raise the limit of locked memory (ulimit -l) to 64 KiB")
         }

@@ -106,6 +106,14 @@ final class Driver {
     var publishedSockets: [Int32] = []
     /// Rules that came before the namespaces.
     var earlyDoorRules: DoorRules?
+    let standIns = SharedStandIns()
+    /// Whether the launch has no program.
+    let isGateway: Bool
+    var gatewaySockets = GatewaySockets()
+    /// The UDP sockets of lines that lead to callees.
+    var publishedDatagrams: [Int32: PublishedDatagrams] = [:]
+    /// The flows of clients from outside to callees.
+    var clients: [FlowHandle: OutsideClient] = [:]
 
     // MARK: State
 
@@ -181,6 +189,7 @@ final class Driver {
         self.loop = loop
         self.logger = logger
         workload = configuration.workload
+        isGateway = configuration.isGateway
         paths = MeshPaths(
             runtime: launch.runtimeFolder, state: launch.stateFolder, config: launch.configFolder,
             cache: launch.stateFolder)

@@ -57,6 +57,7 @@ final class WorkloadConnector {
                 case .connected(let socket): return complete(.connected(socket))
                 case .refused: continue
                 case .pending(let socket): return wait(for: socket, route, delay: .microseconds(200))
+                case .unreachable where route.isOptional: continue
                 case .unreachable: return complete(.failed(.unreachable))
                 }
             } catch {

@@ -7,6 +7,8 @@ struct WorkloadRoute {
     var kind: SocketKind
     var source: Endpoint
     var destination: Endpoint
+    /// Whether the workload's network may lack it; the next one is tried then.
+    var isOptional = false
 
     /// From the caller's address, through M, to the workload's own: as its peers see it.
     static func own(_ address: IPAddress, from source: Endpoint, to port: UInt16) -> WorkloadRoute {

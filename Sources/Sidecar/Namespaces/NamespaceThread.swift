@@ -66,8 +66,12 @@ final class NamespaceThread: Sendable {
         self.report = report
     }
 
-    func start() throws(SystemError) {
-        try startThread(named: "mesh-namespaces") { self.run() }
+    /// - Parameter hasNetwork: false where there are no namespaces to enter.
+    func start(hasNetwork: Bool = true) throws(SystemError) {
+        try startThread(named: "mesh-namespaces") {
+            if !hasNetwork { Confinement.stayOnHost() }
+            self.run()
+        }
     }
 
     /// A blank, non-blocking socket, which the caller owns.
@@ -156,7 +160,7 @@ final class NamespaceThread: Sendable {
             case .network(let network):
                 place = try adopt(Array(descriptors.prefix(count)), network)
                 tap = network.hasTAP ? descriptors[count - 1] : nil
-            case .published, .kept: tap = count == 1 ? descriptors[0] : nil
+            case .published, .kept, .port: tap = count == 1 ? descriptors[0] : nil
             case .dials: dials = count == 1 ? descriptors[0] : -1
             default: for descriptor in descriptors.prefix(count) { close(descriptor) }
             }

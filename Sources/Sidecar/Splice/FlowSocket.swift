@@ -26,6 +26,10 @@ final class FlowSocket: WorkloadFlow, SocketUser {
     var resetsWorkload: (() -> Void)?
     /// Whether the stack can't have heard of that reset yet.
     var isResetWaiting: (() -> Bool)?
+    /// The peer gets these bytes before those of the socket: a header of the PROXY protocol.
+    var preface: [UInt8] = []
+    /// False for a socket that isn't TCP, which can't be counted or reset once it is lent.
+    var isLendable = true
     private unowned let owner: any FlowOwner
     private let events: SocketEvents
     /// -1 once it is closed.
@@ -77,7 +81,9 @@ final class FlowSocket: WorkloadFlow, SocketUser {
     }
 
     /// Whether somebody else may pass its bytes on: none has been read, and the kernel alone is at its other end.
-    var isUntouched: Bool { socket >= 0 && !isOver && link == nil && resetsWorkload == nil }
+    var isUntouched: Bool {
+        socket >= 0 && !isOver && link == nil && resetsWorkload == nil && preface.isEmpty && isLendable
+    }
 
     /// Gives the socket away. This flow is over, without a word to anybody.
     func release() -> Int32 {
@@ -91,7 +97,9 @@ final class FlowSocket: WorkloadFlow, SocketUser {
         guard !isOver else { return }
         self.link = link
         self.stream = stream
-        becameSendable()
+        let first = preface
+        preface = []
+        if first.isEmpty || link.write(ByteBuffer(bytes: first), on: stream) { becameSendable() }
     }
 
     func cut(_ reason: CloseReason) {

@@ -168,7 +168,9 @@ extension Authorizer {
     /// By `serves` and `accepts` alone. A workload without a name of its own serves nobody.
     func mayServe(_ caller: WorkloadName, port: ServicePort) -> Decision {
         guard configuration.isNamed else { return .deny("workload has no name") }
-        guard serves.contains(port) else { return .deny("not in serves") }
+        guard serves.contains(port) || caller == .gateway && configuration.gatewayPorts.contains(port) else {
+            return .deny("not in serves")
+        }
         for (index, accept) in configuration.accepts.enumerated()
         where accept.from.matches(caller) && (accept.ports.isEmpty || accept.ports.contains(port.port)) {
             return .allow("accepts[\(index)] \(accept.from)")

@@ -25,6 +25,7 @@ extension WorkloadConfiguration {
         found += repeated("advertise", advertise)
         found += foreignPorts()
         found += publishedTwice()
+        found += publishedUncalled()
         found += programsWithout()
         found += withoutImage()
         found += withoutTime()

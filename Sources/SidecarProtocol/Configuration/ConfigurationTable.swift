@@ -159,11 +159,14 @@ extension ConfigurationKey {
             The ports of the host that lead to the program, for clients outside the mesh: `8080`, `443:8443` (the host's, \
             then the program's), `127.0.0.1:80:8080` or `53/udp`. `{port: 443, to: 8443, from: [192.0.2.0/24]}` takes \
             connections of those networks alone; `proxy: v2` (or `v1`) tells the program of its clients by the PROXY \
-            protocol, and `accept-proxy: true` wants the clients to say so of theirs.
+            protocol, and `accept-proxy: true` wants the clients to say so of theirs. `443:web:8443` leads to a workload \
+            that `calls` names; a launch with such lines alone needs no command.
             """,
             value: { $0.value },
             replaces: { $0.collides(with: $1) },
-            read: { (text, _) throws(ConfigurationError) in try Publication(parsing: text) }),
+            read: { (text, names) throws(ConfigurationError) in
+                try Publication(parsing: text, namespace: names.namespace)
+            }),
         .single(
             "datapath", \.datapath, .fixed,
             Flag("--datapath", "PATH", "auto, veth or slirp", words: ["auto", "veth", "slirp"]),

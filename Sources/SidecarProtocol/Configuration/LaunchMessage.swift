@@ -12,7 +12,12 @@ import Primitives
 package enum LaunchSpeech {
     /// `LauncherMessage.kept` and `.dials`, with what the sidecar says to them.
     package static let keeping: UInt64 = 1
-    package static let own = keeping
+    /// `LauncherMessage.leave` and `.port`, with what the sidecar says to them.
+    package static let leaving: UInt64 = 2
+    package static let own = leaving
+
+    /// The value of a queued SIGTERM by which a runner asks a launcher to tell the callers first.
+    package static let leaveValue = 0x6C65_6176
 }
 
 /// From the launcher to the sidecar.
@@ -34,6 +39,10 @@ package enum LauncherMessage: Hashable, Sendable {
     case kept(String)
     /// The workload's connections and datagrams that find no listener are held in M, and told by the descriptor beside it.
     case dials
+    /// The program is about to get its stop signal: tell the callers, and say `left`.
+    case leave
+    /// The answer to `openPort`: 0 and the socket beside it, or an errno.
+    case port(Publication, failure: Int32)
     /// Something that a newer launcher says.
     case unknown
 }
@@ -67,6 +76,14 @@ package enum SidecarMessage: Hashable, Sendable {
     case release(String)
     /// Let the kernel go on with one that it holds, by its number.
     case goOn(UInt32)
+    /// All callers know that this instance leaves.
+    case left
+    /// A launch without a program needs the host's socket for this line of `publish`.
+    case openPort(Publication)
+    /// It needs no sockets but those of these lines.
+    case keepPorts([Publication])
+    /// A client of `mesh forward` wasn't served.
+    case clientRefused
     /// Something that a newer sidecar says.
     case unknown
 }
@@ -167,6 +184,9 @@ extension LauncherMessage {
         case .speaks(let version): CBOR.array([.unsigned(6), .unsigned(version)]).encoded()
         case .kept(let name): CBOR.array([.unsigned(7), .text(name)]).encoded()
         case .dials: CBOR.array([.unsigned(8)]).encoded()
+        case .leave: CBOR.array([.unsigned(70)]).encoded()
+        case .port(let line, let failure):
+            CBOR.array([.unsigned(71), line.item, .unsigned(UInt64(UInt32(bitPattern: failure)))]).encoded()
         case .unknown: CBOR.array([.unsigned(0)]).encoded()
         }
     }
@@ -196,7 +216,10 @@ extension LauncherMessage {
             guard case .text(let name) = parts[1] else { throw .unexpected(field: "name") }
             self = .kept(name)
         case (8, _): self = .dials
-        case (1...7, _): throw .unexpected(field: "launcher message")
+        case (70, _): self = .leave
+        case (71, 3...):
+            self = .port(try Publication(parts[1]), failure: try LauncherMessage.signed(parts[2], "failure"))
+        case (1...7, _), (71, _): throw .unexpected(field: "launcher message")
         default: self = .unknown
         }
     }
@@ -245,6 +268,10 @@ extension SidecarMessage {
             case .keep(let name): [.unsigned(10), .text(name)]
             case .release(let name): [.unsigned(11), .text(name)]
             case .goOn(let number): [.unsigned(12), .unsigned(UInt64(number))]
+            case .left: [.unsigned(70)]
+            case .openPort(let line): [.unsigned(71), line.item]
+            case .keepPorts(let lines): [.unsigned(72)] + lines.map(\.item)
+            case .clientRefused: [.unsigned(73)]
             case .unknown: [.unsigned(0)]
             }
         return CBOR.array(parts).encoded()
@@ -268,6 +295,11 @@ extension SidecarMessage {
         case 10: self = .keep(try SidecarMessage.text(parts))
         case 11: self = .release(try SidecarMessage.text(parts))
         case 12: self = .goOn(UInt32(truncatingIfNeeded: try SidecarMessage.number(parts)))
+        case 70: self = .left
+        case 71: self = .openPort(try Publication(parts.last ?? .null))
+        case 72:
+            self = .keepPorts(try parts.dropFirst().map { (item) throws(CBORError) in try Publication(item) })
+        case 73: self = .clientRefused
         default: self = .unknown
         }
     }

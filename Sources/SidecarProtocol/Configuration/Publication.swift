@@ -1,4 +1,4 @@
-// A port of the host that leads to the workload: a line of `publish`.
+// A port of the host that leads to the workload, or through it to a callee: a line of `publish`.
 
 import Primitives
 
@@ -17,8 +17,15 @@ package struct Publication: Hashable, Sendable {
     package var header = ProxyHeader.none
     /// Clients are proxies themselves, and say by a header for whom they speak.
     package var expectsHeader = false
+    /// The workload whose port `target` is; nil for this one.
+    package var callee: WorkloadName?
+    /// Whether `mesh forward` opened it. Its clients count as the user, and not as clients from outside.
+    package var isForwarded = false
 
-    package init(address: IPAddress? = nil, port: ServicePort, target: UInt16) {
+    package init(
+        address: IPAddress? = nil, port: ServicePort, target: UInt16, callee: WorkloadName? = nil
+    ) {
+        self.callee = callee
         self.address = address
         self.port = port
         self.target = target
@@ -27,9 +34,20 @@ package struct Publication: Hashable, Sendable {
     /// `443:8443`, as the configuration has it without its options.
     package var spelling: String {
         let host = address.map { $0.isIPv4 ? "\($0):" : "[\($0)]:" } ?? ""
-        let ports = port.port == target ? "\(target)" : "\(port.port):\(target)"
+        let ports = port.port == target && callee == nil ? "\(target)" : "\(port.port):\(destination)"
         return host + ports + (port.protocol == .udp ? "/udp" : "")
     }
+
+    /// The spelling with its options, as `--publish` takes it.
+    package var text: String {
+        spelling + from.map { ",from=\($0)" }.joined() + (header == .none ? "" : ",proxy=\(header)")
+            + (expectsHeader ? ",accept-proxy" : "")
+    }
+
+    private var destination: String { callee.map { "\($0):\(target)" } ?? "\(target)" }
+
+    /// Whether one socket of the host serves both.
+    package func hasSocket(of other: Publication) -> Bool { port == other.port && address == other.address }
 
     /// Whether the two want one and the same port of the host.
     package func collides(with other: Publication) -> Bool {
@@ -39,7 +57,9 @@ package struct Publication: Hashable, Sendable {
 
 extension WorkloadConfiguration {
     /// Whether clients from outside may come by their own addresses, which UDP's never do.
-    package var hasDoor: Bool { publish.contains { $0.port.protocol == .tcp } }
+    package var hasDoor: Bool {
+        publish.contains { $0.port.protocol == .tcp && $0.callee == nil } || gatewayRule != nil
+    }
 }
 
 // MARK: - Text
@@ -48,11 +68,14 @@ extension Publication {
     private static let form =
         "write 8080, 443:8443 or 127.0.0.1:80:8080: the host's port first, then the program's"
 
-    /// `[ADDRESS:][PORT:]PORT[/udp][,from=NETWORK][,proxy=v1|v2][,accept-proxy]`
-    package init(parsing text: String) throws(ConfigurationError) {
+    /// `[ADDRESS:][PORT:[WORKLOAD:]]PORT[/udp][,from=NETWORK][,proxy=v1|v2][,accept-proxy]`
+    ///
+    /// - Parameter namespace: of a workload that names none.
+    package init(parsing text: String, namespace: String = "default") throws(ConfigurationError) {
         let parts = text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         var place = parts[0]
         var flowProtocol = FlowProtocol.tcp
+        let callee = try Publication.takeCallee(from: &place, namespace)
         if let slash = place.lastIndex(of: "/") {
             flowProtocol = try ConfigurationGrammar.flowProtocol(String(place[place.index(after: slash)...]))
             place = String(place[..<slash])
@@ -63,13 +86,29 @@ extension Publication {
         }
         self.init(
             address: address, port: ServicePort(try ConfigurationGrammar.port(ports[0]), flowProtocol),
-            target: try ConfigurationGrammar.port(last))
+            target: try ConfigurationGrammar.port(last), callee: callee)
         for option in parts.dropFirst() { try take(option) }
         guard flowProtocol == .tcp || header == .none && !expectsHeader else {
             throw ConfigurationError(
                 "\"\(text)\" wants the PROXY protocol over UDP", fix: "leave proxy out, or publish a TCP port"
             )
         }
+    }
+
+    /// Removes the name that stands between two ports.
+    private static func takeCallee(
+        from place: inout String, _ namespace: String
+    ) throws(ConfigurationError) -> WorkloadName? {
+        var parts = place.split(separator: ":", omittingEmptySubsequences: false)
+        guard parts.count >= 3, UInt16(parts[parts.count - 3]) != nil,
+            case let word = parts[parts.count - 2], word.contains(where: { !$0.isNumber }),
+            !word.contains("]"), !parts[parts.count - 1].contains("]")
+        else { return nil }
+        parts.remove(at: parts.count - 2)
+        place = parts.joined(separator: ":")
+        let names = word.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
+        return try ConfigurationGrammar.workload(
+            namespace: names.count == 2 ? String(names[0]) : namespace, name: String(names[names.count - 1]))
     }
 
     /// The address, where there is one, and the texts of the ports.
@@ -142,7 +181,7 @@ extension Publication {
     /// For the configuration's printed form.
     package var value: ConfigurationValue {
         var fields: [(name: String, value: ConfigurationValue)] = [("port", .text("\(port.port)"))]
-        if target != port.port { fields.append(("to", .text("\(target)"))) }
+        if target != port.port || callee != nil { fields.append(("to", .text(destination))) }
         if port.protocol == .udp { fields.append(("protocol", .text("udp"))) }
         if let address { fields.append(("address", .text(address.description))) }
         if !from.isEmpty { fields.append(("from", .list(from.map { .text($0.description) }))) }
@@ -156,12 +195,14 @@ extension Publication {
 
 extension Publication {
     var item: CBOR {
-        .array([
-            address.map { .text($0.description) } ?? .null, .unsigned(UInt64(port.port)),
-            .unsigned(UInt64(port.protocol.rawValue)), .unsigned(UInt64(target)),
-            .array(from.map { .text($0.description) }), .unsigned(UInt64(header.rawValue)),
-            .bool(expectsHeader),
-        ])
+        let further: [CBOR] = callee.map { [.text($0.namespace), .text($0.name), .bool(isForwarded)] } ?? []
+        return .array(
+            [
+                address.map { .text($0.description) } ?? .null, .unsigned(UInt64(port.port)),
+                .unsigned(UInt64(port.protocol.rawValue)), .unsigned(UInt64(target)),
+                .array(from.map { .text($0.description) }), .unsigned(UInt64(header.rawValue)),
+                .bool(expectsHeader),
+            ] + further)
     }
 
     init(_ item: CBOR) throws(CBORError) {
@@ -185,5 +226,11 @@ extension Publication {
         }
         self.header = header
         self.expectsHeader = expectsHeader
+        guard parts.count > 7 else { return }
+        guard parts.count >= 10, case .text(let namespace) = parts[7], case .text(let name) = parts[8],
+            let callee = try? WorkloadName(namespace: namespace, name: name),
+            case .bool(let isForwarded) = parts[9]
+        else { throw .unexpected(field: "publish") }
+        (self.callee, self.isForwarded) = (callee, isForwarded)
     }
 }

@@ -29,7 +29,16 @@ package struct DoorRules: Hashable, Sendable {
 
     /// Where clients go on from a port of this workload, if they are for another one.
     func way(of port: ServicePort) -> DoorWay? {
-        entries.lazy.compactMap(\.way).first { $0.port == port }
+        entries.lazy.filter { $0.publication.callee == nil }.compactMap(\.way).first { $0.port == port }
+    }
+
+    /// Whether a client may use a line that leads to a callee, now that the lines may be others.
+    package func decision(_ line: Publication, client: IPAddress) -> Decision {
+        let index = entries.firstIndex {
+            $0.publication.hasSocket(of: line) && $0.publication.callee == line.callee
+                && $0.publication.target == line.target
+        }
+        return index.map { decision($0, client: client) } ?? .unpublished
     }
 
     /// Whether a client may come in by the line that a socket was opened for.
@@ -65,11 +74,14 @@ package struct DoorReport: Hashable, Sendable {
     package var sent: UInt64
     package var received: UInt64
     package var milliseconds: UInt64
+    /// The workload whose port it is; nil for this one.
+    package var callee: WorkloadName?
 
     package init(
         _ event: Event, client: Endpoint, port: ServicePort, rule: String, sent: UInt64 = 0,
-        received: UInt64 = 0, milliseconds: UInt64 = 0
+        received: UInt64 = 0, milliseconds: UInt64 = 0, callee: WorkloadName? = nil
     ) {
+        self.callee = callee
         self.event = event
         self.client = client
         self.port = port

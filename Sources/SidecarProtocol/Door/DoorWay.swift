@@ -1,8 +1,7 @@
-// Where a published port leads that isn't the workload's own: from a door of mesh's to the name that it stands for.
+// Where a published port leads that isn't the workload's own. Policies are asked about that callee.
 //
-// A port of a host that several instances serve, or that runs elsewhere, is opened by a workload of its own (`mesh/…`). Who
-// comes in there is for the callee, and policies are asked about that one. The words of the door's command say it, as
-// earlier releases wrote them, too.
+// Earlier releases open such ports by a door: a workload `mesh/NAMESPACE-NAME` whose program relays the bytes, and whose command
+// names the callee of each port. This release runs a door's config without that program.
 
 import Primitives
 
@@ -42,11 +41,28 @@ package struct DoorWay: Hashable, Sendable {
 extension WorkloadConfiguration {
     /// The workload that clients of a published port are for, and its port; nil where that is this one.
     package func way(of publication: Publication) -> DoorWay? {
-        guard workload.isOfMesh, command.starts(with: DoorWay.command) else { return nil }
         let port = ServicePort(publication.target, publication.port.protocol)
+        if let callee = publication.callee { return DoorWay(port: port, callee: callee, target: port.port) }
+        guard isDoor else { return nil }
         return command.dropFirst(DoorWay.command.count).lazy.compactMap { DoorWay($0) }.first {
             $0.port == port
         }
+    }
+
+    package var isDoor: Bool { workload.isOfMesh && command.starts(with: DoorWay.command) }
+
+    /// A door's config as a launch without a program; any other config as it is.
+    package var withoutRelay: WorkloadConfiguration {
+        guard isDoor else { return self }
+        var direct = self
+        direct.command = []
+        direct.publish = publish.compactMap { publication in
+            guard let way = way(of: publication) else { return nil }
+            var line = publication
+            (line.callee, line.target) = (way.callee, way.target)
+            return line
+        }
+        return direct
     }
 }
 
@@ -54,7 +70,7 @@ extension WorkloadName {
     /// Whether mesh runs it for itself.
     var isOfMesh: Bool { IdentityPattern.meshOwn.matches(self) }
 
-    /// The workload that opens this one's published ports on each host.
+    /// The workload that opens this one's published ports on hosts of earlier releases.
     package var door: WorkloadName {
         let text = "\(namespace)-\(name)"
         if let door = try? WorkloadName(namespace: "mesh", name: text) { return door }

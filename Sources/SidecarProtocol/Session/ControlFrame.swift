@@ -9,8 +9,11 @@ package struct FlowOpen: Hashable, Sendable {
     package var sourcePort: UInt16
     /// The caller's connection itself will follow, in place of its bytes.
     package var lendsSocket: Bool
+    /// The client outside the mesh for which a gateway asks.
+    package var client: Endpoint?
 
-    package init(port: ServicePort, sourcePort: UInt16, lendsSocket: Bool = false) {
+    package init(port: ServicePort, sourcePort: UInt16, lendsSocket: Bool = false, client: Endpoint? = nil) {
+        self.client = client
         self.port = port
         self.sourcePort = sourcePort
         self.lendsSocket = lendsSocket
@@ -50,7 +53,8 @@ package struct Verdicts: Hashable, Sendable {
         package var verdict: Verdict
         /// The rule that decided, as records print it: `accepts[0] default/client`, `no rule`.
         package var rule: String
-        /// Allowed, but the program has yet to open the port: an instance that has is the better one.
+        /// Allowed, but the program has yet to open the port: an instance that has is the better one. Of a port that is
+        /// down: the instance is being replaced.
         package var isStarting: Bool
 
         package init(port: ServicePort, verdict: Verdict, rule: String, isStarting: Bool = false) {
@@ -189,12 +193,18 @@ extension PendingFrames {
 }
 
 extension FlowOpen {
-    /// Protocol 1, port 2, source port 2; and 1 where the socket follows.
+    /// Protocol 1, port 2, source port 2; 1 where the socket follows, else 0; the client's address with its length, and
+    /// its port. The last parts are left out where they say nothing.
     fileprivate var encoded: [UInt8] {
         var out: [UInt8] = [port.protocol.rawValue]
         out.appendBigEndian(port.port)
         out.appendBigEndian(sourcePort)
-        if lendsSocket { out.append(1) }
+        if lendsSocket || client != nil { out.append(lendsSocket ? 1 : 0) }
+        if let client {
+            let address = client.address.bytes
+            out += [UInt8(address.count)] + address
+            out.appendBigEndian(client.port)
+        }
         return out
     }
 
@@ -204,6 +214,11 @@ extension FlowOpen {
         self.init(
             port: ServicePort(body.bigEndian(at: 1, as: UInt16.self), known),
             sourcePort: body.bigEndian(at: 3, as: UInt16.self), lendsSocket: body.count > 5 && body[5] == 1)
+        // An address of another form is passed over, as all further bytes are.
+        guard body.count > 6, case let end = 7 + Int(body[6]), body.count >= end + 2,
+            let address = IPAddress(Array(body[7..<end]))
+        else { return }
+        client = Endpoint(address, body.bigEndian(at: end, as: UInt16.self))
     }
 
     /// Whether a whole OPEN asks for a protocol that a newer version has added.

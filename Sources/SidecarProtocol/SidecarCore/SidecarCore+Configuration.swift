@@ -51,6 +51,7 @@ extension SidecarCore {
             }
             timers.remove(.settling(name))
             timers.remove(.question(name))
+            timers.remove(.successor(name))
             releaseDials(to: callee)
             callees[name] = nil
             for link in callee.sessions + callee.providers.values.compactMap(\.link) { releaseLink(link) }

@@ -16,7 +16,27 @@ extension SidecarCore {
             }, own: ownAddress)
         guard rules != doorRules else { return }
         doorRules = rules
+        for id in flows.filter({ $0.value.entrance != nil }).keys.sorted() {
+            guard let flow = flows[id], let line = flow.entrance else { continue }
+            let decision = rules.decision(line, client: flow.source.address)
+            if !decision.isAllowed { cut(id, decision.reason, tellPeer: true) }
+        }
         effects.append(.openDoor(rules))
+    }
+
+    /// A client came to a port that leads to a callee: its connection is a flow like one of the own program.
+    mutating func clientCame(_ id: FlowHandle, _ client: Endpoint, by line: Publication) {
+        let decision = doorRules.decision(line, client: client.address)
+        guard decision.isAllowed else { return effects.append(.cut(id, decision.reason)) }
+        guard !isStopping, let name = line.callee, let callee = callees[name] else {
+            return effects.append(.cut(id, .policy))
+        }
+        var flow = Flow(
+            direction: .outbound, workload: name, port: ServicePort(line.target, line.port.protocol),
+            source: client, destination: Endpoint(IPAddress(v4: callee.address), line.target),
+            phase: .waiting, since: now.monotonic)
+        flow.entrance = line
+        begin(id, flow)
     }
 
     mutating func cameToDoor(_ reports: [DoorReport]) {
@@ -29,7 +49,9 @@ extension SidecarCore {
     package func record(of report: DoorReport, at now: Now) -> FlowRecord? {
         guard let credential else { return nil }
         let own = credential.certificate
-        let way = doorRules.way(of: report.port)
+        let way =
+            report.callee.map { DoorWay(port: report.port, callee: $0, target: report.port.port) }
+            ?? doorRules.way(of: report.port)
         let callee = way.map {
             SPIFFEIdentity(trustDomain: own.contents.trustDomain, subject: .workload($0.callee)).description
         }
@@ -59,7 +81,8 @@ extension Authorizer {
     func mayEnter(_ publication: Publication, _ index: Int, at now: Now) -> Decision {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
         guard now.wall < standing.notAfter else { return .deny("own certificate has ended", .expiry) }
-        let callee = configuration.way(of: publication).map { " for \($0.callee):\($0.target)" } ?? ""
+        let relayed = publication.callee == nil ? configuration.way(of: publication) : nil
+        let callee = relayed.map { " for \($0.callee):\($0.target)" } ?? ""
         let named = Decision.allow("publish[\(index)] \(publication.spelling)\(callee)")
         guard let question = PolicyQuestion.entry(publication, of: configuration, standing.subject) else {
             return named
@@ -73,22 +96,27 @@ extension PolicyQuestion {
     package static func entry(
         _ publication: Publication, of configuration: WorkloadConfiguration, _ own: PolicySubject
     ) -> PolicyQuestion? {
-        guard let outside = PolicySubject.outside else { return nil }
+        guard let outside = PolicySubject.outside, !publication.isForwarded else { return nil }
         let port = ServicePort(publication.target, publication.port.protocol)
         let entry = PolicyQuestion(from: outside, to: own, port: port)
         guard let way = configuration.way(of: publication) else { return entry }
         var question = PolicyQuestion(
             from: outside, to: PolicySubject(way.callee), port: ServicePort(way.target, port.protocol))
-        question.beside = [entry]
+        // Rules that name a door hold for the gateway that has taken its place.
+        let door = PolicyQuestion(from: outside, to: PolicySubject(way.callee.door), port: port)
+        question.beside = [own.workload == .gateway ? door : entry]
         return question
     }
 
-    /// About a flow inside the mesh. What comes from a workload's own door comes from outside, too.
+    /// About a flow inside the mesh. A flow from a gateway, or from the callee's own door, comes from outside, too.
     package static func flow(from: PolicySubject, to: PolicySubject, _ port: ServicePort) -> PolicyQuestion {
         var question = PolicyQuestion(from: from, to: to, port: port)
-        if from.workload.isOfMesh, let outside = PolicySubject.outside, from.workload == to.workload.door {
-            question.beside = [PolicyQuestion(from: outside, to: to, port: port)]
-        }
+        guard from.workload.isOfMesh, let outside = PolicySubject.outside else { return question }
+        let door = to.workload.door
+        let others =
+            from.workload == .gateway
+            ? [outside, PolicySubject(door)] : from.workload == door ? [outside] : []
+        question.beside = others.map { PolicyQuestion(from: $0, to: to, port: port) }
         return question
     }
 }

@@ -75,6 +75,8 @@ extension SidecarCore {
         /// listens on 127.0.0.1 only, from `localSource`); answer with `delivered` or `deliveryFailed`.
         case deliver(
             FlowHandle, source: Endpoint, localSource: Endpoint, ServicePort, FlowPermit)
+        /// The same for a client outside the mesh, whose address a gateway has named.
+        case deliverClient(FlowHandle, Endpoint, ServicePort, FlowPermit)
         /// End a flow at once, its workload's socket by a reset. The core has told the peer already.
         case cut(FlowHandle, CloseReason)
         /// The userland stack may open flows to this endpoint, until the time given or for good.

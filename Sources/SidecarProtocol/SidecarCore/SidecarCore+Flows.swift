@@ -13,11 +13,19 @@ extension SidecarCore {
             let name = addresses?.workload(at: address),
             callees[name] != nil
         else { return effects.append(.cut(id, .policy)) }
-        flows[id] = Flow(
+        var flow = Flow(
             direction: .outbound, workload: name, port: port, source: source, destination: destination,
             phase: .waiting, since: now.monotonic)
-        flows[id]?.route.version = addresses?.version(at: address)
-        guard (callees[name]?.waiting.count ?? 0) < Limits.waitingFlowsMaximum else {
+        flow.route.version = addresses?.version(at: address)
+        begin(id, flow)
+    }
+
+    /// Gives an outbound flow to an instance of its callee, or lets it wait for one.
+    mutating func begin(_ id: FlowHandle, _ flow: Flow) {
+        let name = flow.workload
+        flows[id] = flow
+        // A published port has a limit of its own.
+        guard flow.entrance != nil || (callees[name]?.waiting.count ?? 0) < Limits.waitingFlowsMaximum else {
             return cut(id, .limit, tellPeer: false)
         }
         timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
@@ -48,7 +56,8 @@ extension SidecarCore {
         timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
         // Of a callee's only instance, too, so that another one that begins is preferred to it at once.
         timers.set(.answer(id), at: now.monotonic + Limits.answerSpan)
-        let open = FlowOpen(port: flow.port, sourcePort: flow.source.port)
+        var open = FlowOpen(port: flow.port, sourcePort: flow.source.port)
+        if flow.entrance != nil, configuration.workload == .gateway { open.client = flow.source }
         let isQuiet = isQuiet(link)
         awaitWord(of: link)
         guard isQuiet || hasOtherInstances(flow.workload) else {
@@ -107,7 +116,8 @@ extension SidecarCore {
         else { return deny(stream, open, decision, on: link) }
         if isNew { persistAddresses() }
         if callers[peer.workload] == nil { callers[peer.workload] = address }
-        let source = Endpoint(IPAddress(v4: address), open.sourcePort)
+        let client = peer.workload == .gateway ? open.client : nil
+        let source = client ?? Endpoint(IPAddress(v4: address), open.sourcePort)
         endFormer(source, open.port)
         var flow = Flow(
             direction: .inbound, workload: peer.workload, port: open.port, source: source,
@@ -118,6 +128,7 @@ extension SidecarCore {
         flows[id] = flow
         links[link]?.flows[stream] = id
         timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
+        if let client { return effects.append(.deliverClient(id, client, open.port, permit)) }
         let local = Endpoint(
             IPAddress(v4: VirtualAddresses.localHalf(of: address)), open.sourcePort)
         effects.append(.deliver(id, source: source, localSource: local, open.port, permit))

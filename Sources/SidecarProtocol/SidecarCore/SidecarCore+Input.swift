@@ -82,6 +82,10 @@ extension SidecarCore {
         case portsSeen(LinkID)
         /// Clients from outside the mesh came, were refused, or are gone.
         case cameToDoor([DoorReport])
+        /// A client connected, or sent its first datagram, to a published port that leads to a callee.
+        case clientCame(FlowHandle, Endpoint, by: Publication)
+        /// The program is about to be ended, and another instance takes its place.
+        case leaving
         /// Records are about to be lost, or no longer.
         case recordsPressed(Bool)
         /// Whether callers are to find the program.

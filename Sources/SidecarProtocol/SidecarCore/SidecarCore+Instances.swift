@@ -145,6 +145,10 @@ extension SidecarCore {
     mutating func place(_ id: FlowHandle) {
         guard let flow = flows[id], let callee = callees[flow.workload] else { return }
         let best = bestInstance(for: flow)
+        if callee.awaited.contains(flow.port), [nil, .starting, .down].contains(best?.welcome) {
+            callees[flow.workload]?.waiting.append(id)
+            return
+        }
         let isComplete = callee.isSettled || !isExpecting(callee)
         if let best, isComplete || (best.welcome == .open && splits[flow.workload] == nil) {
             return start(id, on: best.welcome == .open ? choose(for: id) ?? best.link : best.link)

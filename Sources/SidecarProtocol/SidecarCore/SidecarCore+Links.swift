@@ -204,6 +204,7 @@ extension SidecarCore {
         if let dialled { redial(dialled.name, dialled.instance) }
         if let name = link.peer?.workload, callees[name]?.sessions.contains(id) == true {
             callees[name]?.sessions.removeAll { $0 == id }
+            reviewAwaited(of: name)
             noAnswerComes(from: id, name)
             if !hasSpoken(name) { callees[name]?.isSettled = false }
             if let instance = link.session?.certificate.instance { redial(name, instance) }
@@ -294,11 +295,11 @@ extension SidecarCore {
         else { return }
         let ports = portsNamed(by: interest).map { port in
             let decision = authorizer.mayServe(peer, port: port, at: now)
-            let verdict: Verdicts.Verdict =
-                decision.isAllowed ? (isWithheld || downPorts.contains(port) ? .down : .allow) : .deny
+            let isDown = isWithheld || isLeaving || downPorts.contains(port)
+            let verdict: Verdicts.Verdict = decision.isAllowed ? (isDown ? .down : .allow) : .deny
             return Verdicts.Port(
                 port: port, verdict: verdict, rule: decision.rule,
-                isStarting: verdict == .allow && startingPorts[port] != nil)
+                isStarting: verdict == .allow ? startingPorts[port] != nil : verdict == .down && isLeaving)
         }
         let load = load(toldOn: link)
         let question = link.question.flatMap { $0.isSeen ? $0.number : nil }
@@ -349,6 +350,7 @@ extension SidecarCore {
         {
             recordDenied(port.port, rule: port.rule, on: id, .outbound, epoch: verdicts.decisionEpoch)
         }
+        reviewAwaited(of: name)
         refreshListeners(of: name)
         let stillOpen = Set(verdicts.ports.filter { $0.verdict != .deny }.map(\.port))
         if !lost.isSubset(of: stillOpen) {

@@ -155,7 +155,7 @@ extension SidecarCore {
     /// Opens and closes the listeners of a callee so that they say what its verdicts say.
     mutating func refreshListeners(of name: WorkloadName) {
         guard let callee = callees[name] else { return }
-        let wanted = isStopping ? [] : wantedListeners(of: callee, name)
+        let wanted = isStopping ? [] : wantedListeners(of: callee, name).union(callee.awaited)
         for address in listeningAddresses(of: callee) {
             for port in callee.listeners.subtracting(wanted).sorted() {
                 effects.append(.unlisten(address, port))
@@ -223,7 +223,8 @@ extension SidecarCore {
             refreshListeners(of: name)
             // A program may know its address from an earlier run, or from somebody else, and never ask for the
             // name. Ports that `calls` names have listeners; others are known once the callee says them.
-            if callees[name]?.interest == .anyPort { want(name) }
+            let isPublished = configuration.publish.contains { $0.callee == name }
+            if callees[name]?.interest == .anyPort || isPublished { want(name) }
         }
     }
 

@@ -54,12 +54,15 @@ extension SidecarCore {
             !open.contains(port) && flows.values.contains { $0.direction == .inbound && $0.port == port }
         }
         let found = (open + left).sorted()
+        let published = Set(configuration.gatewayPorts)
+        openGatewayPorts = published.intersection(listeners.map(\.port))
         let isChanged = found != authorizer.found
         if isChanged {
             authorizer.adopt(found: found)
             redecide()
             downPorts.formIntersection(found)
         }
+        downPorts.formUnion(published.subtracting(found))
         downPorts.subtract(listeners.map(\.port))
         downPorts.formUnion(left)
         // Those who call wait for the first port for as long as a program may take to begin.
@@ -69,7 +72,9 @@ extension SidecarCore {
 
     /// Nothing is said to callers yet, who then wait.
     var isAwaitingPorts: Bool {
-        guard configuration.servesWhatListens, authorizer.found.isEmpty else { return false }
+        guard configuration.servesWhatListens, authorizer.found.isEmpty, openGatewayPorts.isEmpty else {
+            return false
+        }
         guard let since = portsAwaitedSince else { return true }
         return now.monotonic - since < Limits.startPatience
     }
@@ -78,7 +83,7 @@ extension SidecarCore {
     /// connected.
     private mutating func lookAgain() {
         let interests = links.values.compactMap(\.interest)
-        let found = Set(authorizer.found.map(\.port))
+        let found = Set((authorizer.found + openGatewayPorts).map(\.port))
         let isMissed =
             isAwaitingPorts
             || interests.contains { (interest: CallInterest) -> Bool in

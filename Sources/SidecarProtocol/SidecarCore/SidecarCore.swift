@@ -24,7 +24,7 @@
 //   (sessions, heads, verdicts), +Instances (which of a callee's takes a flow), +Routes, +Experience and +Versions
 //   (by what it is chosen), +Shown (what is told of them), +Reach (callees that can't be dialled),
 //   +Questions (connections that find no listener), +Flows (permits and their ends), +Standing (certificates, announcing),
-//   +Renewal (ends of certificates), +Configuration (reload), +Policy (the signed policy), MeshStatus (what
+//   +Leaving (instances that are replaced), +Renewal (ends of certificates), +Configuration (reload), +Policy (the signed policy), MeshStatus (what
 //   the admin socket shows).
 
 import Primitives
@@ -90,6 +90,8 @@ package struct SidecarCore {
     /// Its runner says that callers aren't to find the program. A sidecar that takes over begins as if they were: the
     /// program runs already.
     var isWithheld: Bool
+    /// Callers have been told that another instance takes this one's place.
+    var isLeaving = false
     /// Nil before the first certificate.
     var exchange: PolicyExchange<PolicyPeer>?
     /// The policy that the certificate names was being read when it was due.
@@ -109,6 +111,8 @@ package struct SidecarCore {
 
     /// Since when the program runs, where its ports are to be found.
     var portsAwaitedSince: MonotonicTime?
+    /// Those of `gatewayPorts` at which the program listens.
+    var openGatewayPorts: Set<ServicePort> = []
     /// What the door decides by.
     package internal(set) var doorRules = DoorRules()
     /// What they were made of: the epoch of decisions, whether records were kept, and the newest beacon.
@@ -146,6 +150,7 @@ package struct SidecarCore {
         case ports
         case question(WorkloadName)
         case word(LinkID)
+        case successor(WorkloadName)
     }
 
     /// - Parameters:
@@ -245,6 +250,8 @@ package struct SidecarCore {
         case .stateBegan: stateBegan()
         case .replicate(let message, let replica): replicate(message, to: replica)
         case .cameToDoor(let reports): cameToDoor(reports)
+        case .clientCame(let flow, let client, let line): clientCame(flow, client, by: line)
+        case .leaving: beginLeaving()
         case .listens(let listeners): listens(on: listeners)
         case .recordsPressed(let isPressed): recordsPressed(isPressed)
         case .clockStepped: clockStepped()
@@ -284,6 +291,7 @@ package struct SidecarCore {
             case .ports: lookForPorts()
             case .question(let callee): questionDue(callee)
             case .word(let link): wordDue(link)
+            case .successor(let callee): successorDue(callee)
             }
         }
     }
@@ -315,6 +323,8 @@ extension SidecarCore {
         var problem: String?
         var routes = CalleeRoutes()
         var held = HeldDials()
+        /// Ports of an instance that has left, at which flows wait for its successor.
+        var awaited: Set<ServicePort> = []
     }
 
     /// A question that waits for its callee's verdicts.
@@ -415,5 +425,7 @@ extension SidecarCore {
         var rule = ""
         var since: MonotonicTime
         var route = FlowRoute()
+        /// The line of `publish` by which its client came; nil for flows of the own program.
+        var entrance: Publication?
     }
 }

@@ -169,6 +169,13 @@ import Testing
         for message in [SidecarMessage.speaks(1), .keep("a"), .release("a"), .goOn(.max)] {
             #expect(try SidecarMessage(canonical: message.encoded()) == message)
         }
+        let line = try Publication(parsing: "80:web:8080")
+        for message in [LauncherMessage.leave, .port(line, failure: 98)] {
+            #expect(try LauncherMessage(canonical: message.encoded()) == message)
+        }
+        for message in [SidecarMessage.left, .openPort(line), .keepPorts([line, line]), .clientRefused] {
+            #expect(try SidecarMessage(canonical: message.encoded()) == message)
+        }
         let later = CBOR.array([.unsigned(99), .null]).encoded()
         #expect(
             try LauncherMessage(canonical: later) == .unknown && SidecarMessage(canonical: later) == .unknown)

@@ -49,8 +49,24 @@ import Testing
         #expect(vault.door.description == "mesh/shop-vault")
     }
 
-    @Test("a policy about the callee holds at its door, and one about the door, too")
-    func entry() {
+    private var gateway: WorkloadConfiguration {
+        var gateway = door.withoutRelay
+        gateway.workload = .gateway
+        return gateway
+    }
+
+    @Test("a door's config runs without its program")
+    func withoutRelay() {
+        let direct = door.withoutRelay
+        #expect(direct.isGateway && direct.contradictions().isEmpty)
+        #expect(direct.publish.map(\.spelling) == ["443:shop/vault:8080", "53:shop/vault:53/udp"])
+    }
+
+    @Test(
+        "a policy about the callee holds at its door and at a gateway, and one about the door, too",
+        arguments: 0..<3)
+    func entry(form: Int) {
+        let door = [door, door.withoutRelay, gateway][form]
         func isAllowed(
             _ rules: PolicyRule..., unmatched: PolicyDocument.Unmatched = .configs, index: Int = 0
         ) -> Bool {
@@ -92,6 +108,9 @@ import Testing
         }
         let deny = PolicyFixture.rule(.deny, from: "outside/*", to: "*/vault")
         #expect(isAllowed(door, deny, .configs) == [false, false])
+        #expect(isAllowed(gateway, deny, .configs) == [false, false])
+        let byDoor = PolicyFixture.rule(.allow, from: "mesh/shop-vault", to: "shop/vault")
+        #expect(isAllowed(gateway, byDoor, .deny) == [true, true])
         var other = door
         other.workload = try! WorkloadName(namespace: "mesh", name: "forward")
         #expect(isAllowed(other, deny, .configs) == [true, true])

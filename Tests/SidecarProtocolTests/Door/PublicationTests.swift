@@ -12,6 +12,9 @@ struct PublicationTests {
             ("[::1]:80:8080", "[::1]:80:8080", "::1"), ("53/UDP", "53/udp", "*"),
             ("0.0.0.0:53:5353/udp", "0.0.0.0:53:5353/udp", "0.0.0.0"),
             ("localhost:80:8080", "127.0.0.1:80:8080", "127.0.0.1"), ("*:80:8080", "80:8080", "*"),
+            ("80:web:80", "80:default/web:80", "*"), ("53:shop/dns:5353/udp", "53:shop/dns:5353/udp", "*"),
+            ("[::1]:80:shop/web:8080", "[::1]:80:shop/web:8080", "::1"),
+            ("[1:2:a::]:80", "[1:2:a::]:80", "1:2:a::"),
         ])
     func forms(text: String, spelling: String, address: String) throws {
         let publication = try Publication(parsing: text)
@@ -41,7 +44,7 @@ struct PublicationTests {
             ("8080,from=home", "network"), ("8080,from=192.0.2.1/24", "192.0.2.0/24"),
             ("8080,proxy=v3", "v1, v2"),
             ("53/udp,proxy=v1", "UDP"), ("8080,fast", "from="), ("8000-8010", "list each port"),
-            ("8080/sctp", "tcp or udp"),
+            ("8080/sctp", "tcp or udp"), ("80:a/b/c:80", "b/c"),
         ])
     func refusals(text: String, hint: String) {
         do throws(ConfigurationError) {
@@ -50,6 +53,28 @@ struct PublicationTests {
         } catch {
             #expect(error.description.contains(hint), "\(error)")
         }
+    }
+
+    @Test("a port that leads to a workload needs that call, and no program")
+    func callee() throws {
+        var configuration = WorkloadConfiguration(workload: .gateway)
+        let line = try Publication(parsing: "443:web:8443,from=192.0.2.0/24,proxy=v2", namespace: "shop")
+        #expect(try Publication(parsing: line.text) == line)
+        configuration.publish = [line]
+        #expect(configuration.contradictions().first?.error.fix.contains("--call shop/web:8443") == true)
+        configuration.calls = [.init(target: try #require(line.callee), port: 8443)]
+        #expect(configuration.contradictions().isEmpty && configuration.isGateway)
+        #expect(try WorkloadConfiguration(canonical: configuration.encoded()) == configuration)
+        configuration.publish.append(try Publication(parsing: "80"))
+        #expect(!configuration.isGateway)
+    }
+
+    @Test("a busy port leaves each other one its reserve, and a single port may have all")
+    func shares() {
+        let shares = PortShares(maximum: 100)
+        #expect(shares.hasRoom(own: 99, all: [99]) && !shares.hasRoom(own: 100, all: [100]))
+        #expect(shares.hasRoom(own: 74, all: [74, 0]) && !shares.hasRoom(own: 75, all: [75, 0]))
+        #expect(shares.hasRoom(own: 24, all: [75, 24]) && !shares.hasRoom(own: 25, all: [75, 25]))
     }
 
     @Test("one port of the host is published once")

@@ -82,6 +82,8 @@ func allowed(_ gate: DecisionGate = DecisionGate()) -> FlowPermit {
 }
 
 let webOpen = FlowOpen(port: ServicePort(80, .tcp), sourcePort: 40_000)
+let clientOpen = FlowOpen(
+    port: ServicePort(80, .tcp), sourcePort: 4_711, client: Endpoint(IPAddress(v4: 0xCB00_7107), 4_711))
 let dnsOpen = FlowOpen(port: ServicePort(53, .udp), sourcePort: 40_001)
 
 /// Two sessions, and the wire between them, on a virtual clock.

@@ -169,6 +169,16 @@ struct SessionStreamTests {
         #expect(window.growth == initial)
     }
 
+    @Test("OPEN carries a client's address of either family", arguments: ["203.0.113.7", "2001:db8::7"])
+    func client(address: String) throws {
+        let pair = try SessionPair.established()
+        var open = clientOpen
+        open.client = Endpoint(try #require(IPAddress(literal: address)), 4_711)
+        let id = pair.ends[0].session.open(open, permit: allowed())!
+        pair.pump()
+        #expect(pair.controlFrames(1) == [.open(id, open)])
+    }
+
     @Test("without a permit nothing is handed out, until the stream is attached")
     func held() throws {
         let pair = try SessionPair.established()

@@ -1,4 +1,4 @@
-// One forwarded connection, and what each side says on its way to the other.
+// One relayed connection, and what each side says on its way to the other.
 
 import CLinuxShims
 import Glibc
@@ -8,7 +8,6 @@ struct RelaySide {
     let socket: Int32
     /// What it hasn't taken yet.
     var waiting: ArraySlice<UInt8> = []
-    var hasSpoken = false
     /// It has said all.
     var hasEnded = false
     /// What epoll looks for, as EPOLL* bits.
@@ -84,7 +83,6 @@ final class RelayConnection {
             shutdown(to.socket, Int32(SHUT_WR))
             return to.hasEnded ? .ended : .goesOn
         }
-        from.hasSpoken = true
         let sent = send(to.socket, scratch.baseAddress, count, Int32(MSG_NOSIGNAL))
         guard sent >= 0 || errno == EAGAIN || errno == EINTR else { return .failed }
         if sent < count {

@@ -1,36 +1,8 @@
-// The part of `mesh forward` that runs as a workload: it takes connections of the host, and calls the mesh for each.
-//
-// Theory of operation
-//
-//   host ─ mesh forward ─ channel ─► relay, behind its sidecar
-//
-//   Standard input is the channel. The relay says there that it runs, and gets a listening socket of the host for each
-//   forwarded port, with the name and port to call. It says so when a callee has cut a connection without a word: what
-//   the reason was is known on the host alone. Once the channel ends, so does the relay, and its workload with it.
+// Passes connections on inside a workload. Its listeners come by a channel, each with the name and port to call; it ends with
+// that channel.
 
 import CLinuxShims
 import Glibc
-
-enum ForwardRelay {
-    /// How `mesh forward` starts it; no verb of the command's own.
-    static let verb = "forward-relay"
-    static let ready: [UInt8] = Array("ready".utf8)
-    static let refused: [UInt8] = Array("refused".utf8)
-
-    static func run() -> Never {
-        var limit = rlimit()
-        getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
-        limit.rlim_cur = limit.rlim_max
-        setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
-        _ = fcntl(STDIN_FILENO, F_SETFL, O_NONBLOCK)
-        let loop = RelayLoop(
-            channel: STDIN_FILENO,
-            connectionsMaximum: Int(clamping: limit.rlim_max / 2) - RelayLoop.otherDescriptors)
-        mesh_send(STDIN_FILENO, ready, ready.count, nil, 0)
-        loop.run()
-        exit(0)
-    }
-}
 
 final class RelayLoop {
     /// Beside connections: streams, listeners, epoll.
@@ -168,9 +140,6 @@ final class RelayLoop {
     private func proceed(_ connection: RelayConnection, _ entry: mesh_readiness) {
         let state = connection.proceed(entry.descriptor, entry.events, scratch)
         guard state != .goesOn else { return connection.watch(epoll) }
-        if state == .failed, !connection.callee.hasSpoken {
-            mesh_send(channel, ForwardRelay.refused, ForwardRelay.refused.count, nil, 0)
-        }
         connections[connection.client.socket] = nil
         connections[connection.callee.socket] = nil
         over.append((connection, state == .failed))

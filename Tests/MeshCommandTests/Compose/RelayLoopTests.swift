@@ -117,7 +117,7 @@ struct RelayLoopTests {
         }
     }
 
-    @Test("a callee that isn't there resets the client, and is told")
+    @Test("a callee that isn't there resets the client")
     func refused() throws {
         let (listener, port) = try Self.listener()
         close(listener)
@@ -126,8 +126,6 @@ struct RelayLoopTests {
         defer { close(client) }
         var byte: UInt8 = 0
         #expect(recv(client, &byte, 1, 0) == -1 && errno == ECONNRESET)
-        var told = [UInt8](repeating: 0, count: 64)
-        let count = recv(relay.channel, &told, told.count, 0)
-        #expect(Array(told.prefix(max(0, count))) == ForwardRelay.refused)
+        withExtendedLifetime(relay) {}
     }
 }

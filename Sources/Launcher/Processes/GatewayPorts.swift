@@ -1,0 +1,60 @@
+// The host's sockets of a launch without a program. The launcher opens and closes them as its sidecar asks, since a sidecar may
+// open no port below 1024, and keeps them while the sidecar is replaced.
+//
+// `mesh forward` opens its sockets itself, and sends each by standard input with its line of `publish`. It gets a byte back for
+// each client that wasn't served, and the launch ends when it closes its end.
+
+import Glibc
+import SidecarProtocol
+
+struct GatewayPorts {
+    private var sockets: [(line: Publication, descriptor: Int32)]
+    /// To `mesh forward`; -1 for other launches.
+    let channel: Int32
+
+    init(_ plan: LaunchPlan) {
+        let lines = plan.configuration.isGateway ? plan.configuration.publish : []
+        sockets = zip(lines, plan.published).map { ($0, $1) }
+        channel = lines.contains(where: \.isForwarded) ? STDIN_FILENO : -1
+        if channel >= 0 { Descriptors.makeNonBlocking(channel) }
+    }
+
+    /// Answers a sidecar that asks for the socket of a line.
+    mutating func open(_ line: Publication, for sidecar: SidecarSupervision) {
+        if let known = sockets.first(where: { $0.line.hasSocket(of: line) }) {
+            return sidecar.send(.port(line, failure: 0), [known.descriptor])
+        }
+        guard channel < 0 else { return }
+        let socket = PublishedSockets.bind(line)
+        guard socket >= 0 else { return sidecar.send(.port(line, failure: errno)) }
+        sockets.append((line, socket))
+        sidecar.send(.port(line, failure: 0), [socket])
+    }
+
+    /// Closes the sockets of all other lines.
+    mutating func keep(_ lines: [Publication]) {
+        sockets.removeAll { socket in
+            guard !lines.contains(where: socket.line.hasSocket) else { return false }
+            close(socket.descriptor)
+            return true
+        }
+    }
+
+    func tellForward() { if channel >= 0 { Packet.send([1], to: channel) } }
+
+    /// Takes the sockets that `mesh forward` has sent. False: it has ended.
+    mutating func takeForwarded(for sidecar: SidecarSupervision) -> Bool {
+        while true {
+            switch Packet.receive(from: channel) {
+            case .nothing: return true
+            case .end: return false
+            case .packet(let packet):
+                guard let socket = packet.descriptors.first,
+                    let line = try? Publication(parsing: String(decoding: packet.bytes, as: UTF8.self))
+                else { continue }
+                sockets.append((line, socket))
+                open(line, for: sidecar)
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+// A published UDP port that leads to a callee: each client is an association, as a socket of the own program would be.
+
+import CLinuxShims
+import Glibc
+import NIOCore
+import Primitives
+import SidecarProtocol
+import Transport
+
+/// Belongs to the event loop.
+final class PublishedDatagrams: SocketUser {
+    private let socket: Int32
+    private var line: Publication
+    private unowned let driver: Driver
+    /// For each client with an association: where answers go, and from which address of the host.
+    private var ends: [Endpoint: mesh_datagram_ends] = [:]
+    /// Of the datagram that is being handled.
+    private var current = mesh_datagram_ends()
+    /// Clients that were refused since the last rules; one record each.
+    private var refused: Set<IPAddress> = []
+
+    private(set) lazy var listener = DatagramListener(Endpoint(IPAddress(v4: 0), line.port.port), owner: self)
+    {
+        [unowned self] bytes, client in
+        guard var ends = ends[client] else { return }
+        _ = mesh_answer_datagram(socket, bytes, bytes.count, &ends)
+    }
+
+    init(_ socket: Int32, _ line: Publication, _ driver: Driver) {
+        (self.socket, self.line, self.driver) = (socket, line, driver)
+        _ = driver.socketEvents.watchAll(SocketEvents.input, of: socket, for: self)
+    }
+
+    func adopt(_ line: Publication) {
+        self.line = line
+        refused = []
+    }
+
+    func ready(_ events: UInt32) {
+        let room = driver.socketEvents.scratch
+        for _ in 0..<64 {
+            let count = mesh_receive_datagram(socket, room.baseAddress, room.count, &current)
+            guard count >= 0 else { return }
+            guard let client = Endpoint(current), ends[client] != nil || admits(client) else { continue }
+            listener.received(ByteBuffer(bytes: room[..<count]), from: client)
+        }
+    }
+
+    private func admits(_ client: Endpoint) -> Bool {
+        let decision = driver.core.doorRules.decision(line, client: client.address)
+        if !decision.isAllowed, refused.count < 1_024, refused.insert(client.address).inserted {
+            let report = DoorReport(
+                .refused(decision.reason), client: client, port: ServicePort(line.target, .udp),
+                rule: decision.rule, callee: line.callee)
+            driver.feed(.cameToDoor([report]))
+        }
+        // Each UDP port has an equal part of the associations.
+        return decision.isAllowed
+            && ends.count < Limits.associationsMaximum / max(1, driver.publishedDatagrams.count)
+    }
+}
+
+extension PublishedDatagrams: DatagramOwner {
+    func newAssociation<Made: WorkloadFlow>(_ make: (FlowHandle) -> Made) -> Made? {
+        driver.newAssociation(make)
+    }
+
+    func associationBegan(_ association: OutboundAssociation, source: Endpoint, destination: Endpoint) {
+        ends[source] = current
+        // The closure keeps this object for as long as the association needs it.
+        driver.clients[association.handle] = OutsideClient(line: line) { self.ends[source] = nil }
+        driver.feed(.clientCame(association.handle, source, by: line))
+    }
+
+    func flowEnded(_ flow: any WorkloadFlow, _ reason: CloseReason) { driver.flowEnded(flow, reason) }
+
+    /// The host has no socket for answers from other ports of the callee.
+    func listener(forGuestsAt endpoint: Endpoint) -> DatagramListener? { nil }
+
+    func guestsLeft(_ listener: DatagramListener) {}
+
+    func sendPortUnreachable(source: Endpoint, destination: Endpoint) {}
+}

@@ -1,0 +1,71 @@
+// Changes of a workload while clients connect all the time.
+
+import Foundation
+import Glibc
+import Testing
+
+@Suite(.timeLimit(.minutes(10)))
+struct UnnoticedChangeTests {
+    /// Answers with its argument. At SIGTERM it closes its port, and finishes the connections that it has accepted.
+    static let server = """
+        import signal, socket, sys, threading
+        server = socket.create_server(("", 8080), backlog=512)
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(server.close()))
+        def serve(client):
+            client.recv(100)
+            client.sendall(sys.argv[1].encode())
+            client.close()
+        while True:
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+            client = server.accept()[0]
+            signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+            threading.Thread(target=serve, args=(client,)).start()
+        """
+
+    /// Connects again and again, and prints each answer that differs from the last, and each failure.
+    static let load = """
+        import socket, sys, time
+        last = None
+        while True:
+            try:
+                with socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=40) as client:
+                    client.sendall(b"?")
+                    answer = client.recv(100).decode() or "lost: no answer"
+            except OSError as error:
+                answer = f"lost: {error}"
+            if answer != last: print(answer, flush=True)
+            last = answer
+            time.sleep(0.005)
+        """
+
+    private func apply(_ version: String, _ lines: String, _ mesh: Mesh) async throws {
+        try mesh.write(Self.server, to: "server.py")
+        let file = try mesh.write(
+            "mesh: 1\nworkload: web\ndatapath: \(mesh.datapath.rawValue)\n"
+                + "command: [python3, server.py, \(version)]\n" + lines, to: "web.yaml")
+        let applied = try await mesh.host("mesh", "apply", file)
+        #expect(applied.isSuccess, "\(applied)")
+    }
+
+    @Test(
+        "a caller's connections wait while a single instance is replaced, and are refused once it is stopped")
+    func single() async throws {
+        try await Mesh.with(Setting.all[0]) { mesh in
+            // With a state the old instance ends before the new one starts.
+            let lines = "serves: [8080]\naccepts: [client]\nconsistency: eventual\n"
+            try await apply("v1", lines, mesh)
+            let client = try mesh.launch(
+                options: ["--name", "client", "--call", "web"],
+                command: try mesh.python("load", Self.load, "web.mesh", "8080"))
+            try await client.says("v1")
+            let before = client.output.count
+            for version in ["v2", "v3"] {
+                try await apply(version, lines, mesh)
+                try await client.says(version)
+            }
+            #expect(!client.output.dropFirst(before).contains("lost"), "\(client.output)")
+            #expect(try await mesh.host("mesh", "rm", "web").isSuccess)
+            try await eventually("a refusal") { client.output.dropFirst(before).contains("refused") }
+        }
+    }
+}
