@@ -36,7 +36,7 @@ extension HostPlacer {
         }
         let since = goingSince[slot] ?? now
         goingSince[slot] = since
-        guard now - since >= Limits.goingSpan else {
+        guard now - since >= Limits.goingSpan || knowledge.hosts.isEmpty else {
             wake(at: since + Limits.goingSpan)
             return false
         }
@@ -72,18 +72,25 @@ extension HostPlacer {
         }
     }
 
-    /// What an instance that is to go waits for, for people who ask; nil where it doesn't.
-    func wait(of slot: Slot, on host: String) -> String? {
-        guard let wish = wishes[slot.workload], let kept = wish.place.budget, let budget = budget(of: wish),
+    /// Nil unless the instance is to go, and a budget holds for it.
+    func budgetWait(of slot: Slot, on host: String) -> BudgetWait? {
+        guard let wish = wishes[slot.workload], let rule = wish.place.budget, let budget = budget(of: wish),
             isReady(slot, on: host), isGoing(slot)
         else { return nil }
-        let rule =
-            kept.isMissing
-            ? "\(kept.spelling) of \(budget.total) may be missing"
-            : "\(kept.spelling) of \(budget.total) are to stay ready"
-        return "\(slot) waits there: \(rule), and \(budget.total - budget.missing) are"
-            + (kept.isMissing ? " ready" : "") + (budget.spared == 0 ? ", so that none can go" : "")
+        return BudgetWait(
+            slot: slot, rule: rule, total: budget.total, ready: budget.total - budget.missing,
+            isForGood: budget.spared == 0)
     }
+}
+
+/// An instance that is to go waits until enough others are ready.
+package struct BudgetWait: Hashable, Sendable {
+    package let slot: Slot
+    package let rule: InstanceBudget
+    package let total: UInt64
+    package let ready: UInt64
+    /// The rule lets none go, however many are ready.
+    package let isForGood: Bool
 }
 
 extension Limits {

@@ -11,6 +11,8 @@ extension HostPlacer {
     func isTurn(of slot: Slot, _ launch: Launch?, _ wish: PlacedWish) -> Bool {
         // The former version can't be started any more.
         guard let launch else { return true }
+        // A migration runs by its new version before the programs that need it do.
+        guard awaitedNeed(of: wish, byNewest: true) == nil else { return false }
         switch launch.standing {
         case .starting, .failing: return true
         case .ready, .completed, .ending: break
@@ -46,9 +48,9 @@ extension HostPlacer {
         }
     }
 
-    private func isPlaceable(_ slot: Slot, _ wish: PlacedWish) -> Bool {
+    func isPlaceable(_ slot: Slot, _ wish: PlacedWish) -> Bool {
         let loads = HostLoads(knowledge, sheet)
-        return ([sheet] + knowledge.living.compactMap { knowledge.hosts[$0]?.sheet }).contains { host in
+        return livingHosts.contains { host in
             host.claims[slot] == nil && mayTake(slot, wish, host) && loads.hasRoom(on: host, for: wish)
         }
     }
@@ -63,10 +65,9 @@ extension HostPlacer {
                 claim(of: slot, by: host).map { $0.version == wish.version && $0.isProved } ?? false
             }
         }
-        let hosts = [sheet] + knowledge.living.compactMap { knowledge.hosts[$0]?.sheet }
         if works {
             failedVersions[name] = nil
-        } else if hosts.contains(where: { host in
+        } else if livingHosts.contains(where: { host in
             guard let refusal = host.refusals[name] else { return false }
             return refusal.version == wish.version && refusal.kind != .obstacle
         }) {

@@ -8,8 +8,17 @@ extension HostPlacer {
     mutating func adopt(_ launches: [Slot: Launch]) {
         for (slot, launch) in launches where sheet.claims[slot] == nil {
             sheet.claims[slot] = HostSheet.Claim(
-                epoch: launch.epoch, version: launch.version, standing: launch.claimed)
-            sheet.claims[slot]?.isOnTrial = launch.isOnTrial
+                epoch: launch.epoch, version: launch.version, standing: .starting)
+            knowledge.doubts.insert(slot.workload)
+        }
+        // All at once, so that each decision below sees the state of every instance.
+        for (slot, launch) in launches {
+            guard var claim = sheet.claims[slot], claim.standing != .ending else { continue }
+            // The runner has had a running program take the newer version over.
+            if launch.version == wishes[slot.workload]?.version { claim.version = launch.version }
+            guard launch.version == claim.version else { continue }
+            claim.follow(launch, isLeaving: claim.standing == .leaving)
+            sheet.claims[slot] = claim
         }
     }
 
@@ -23,6 +32,7 @@ extension HostPlacer {
                 unstartedSince[slot] = nil
                 // All see that it still runs, until it doesn't.
                 sheet.claims[slot]?.standing = .ending
+                sheet.claims[slot]?.statedSigns = nil
                 if launch == nil { sheet.claims[slot] = nil }
                 if let launch, launch.standing != .ending { orders.append(.end(slot, why: why)) }
             } else if let order = keep(slot, claim, launch, at: now) {
@@ -50,7 +60,7 @@ extension HostPlacer {
         }
         defer { sheet.claims[slot] = claim }
         guard let launch, launch.version == claim.version else {
-            (claim.standing, claim.isOnTrial) = (.starting, false)
+            (claim.standing, claim.isOnTrial, claim.statedSigns) = (.starting, false, nil)
             return .start(slot, epoch: claim.epoch, version: claim.version)
         }
         unstartedSince[slot] = nil
@@ -58,7 +68,7 @@ extension HostPlacer {
             sheet.refusals[slot.workload] = HostSheet.Refusal(
                 version: claim.version, reason: "it fails here: \(how)", kind: .failing)
         }
-        (claim.standing, claim.isOnTrial) = (isLeaving ? .leaving : launch.claimed, launch.isOnTrial)
+        claim.follow(launch, isLeaving: isLeaving)
         return nil
     }
 
@@ -149,9 +159,10 @@ extension HostPlacer {
     /// Other hosts that have a slot and keep it, and live as far as is known, and those where it has run to its end.
     private func otherHolders(of slot: Slot) -> [String] {
         (knowledge.claimants[slot] ?? []).filter { host in
-            let standing = claim(of: slot, by: host)?.standing
+            guard let claim = claim(of: slot, by: host) else { return false }
             let mayLive = knowledge.living.contains(host) || knowledge.absent.contains(host)
-            return standing != .ending && mayLive || standing == .completed
+            return claim.standing != .ending && mayLive
+                || claim.standing == .completed && claim.version == wishes[slot.workload]?.version
         }
     }
 
@@ -186,8 +197,16 @@ extension HostPlacer {
         guard let known = host == sheet.host ? sheet : knowledge.hosts[host]?.sheet,
             let wish = wishes[slot.workload]
         else { return false }
-        return known.duty == .drained || known.claims[slot]?.standing == .leaving
+        return known.duty == .drained && !wish.ignoresDuty || known.claims[slot]?.standing == .leaving
             || !wish.place.conditions.allSatisfy(known.meets)
+    }
+}
+
+extension HostSheet.Claim {
+    fileprivate mutating func follow(_ launch: HostPlacer.Launch, isLeaving: Bool) {
+        standing = isLeaving && launch.standing == .ready ? .leaving : launch.claimed
+        isOnTrial = launch.isOnTrial
+        statedSigns = launch.signs == InstanceSigns(usualFor: standing) ? nil : launch.signs
     }
 }
 

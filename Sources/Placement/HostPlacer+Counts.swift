@@ -25,8 +25,10 @@ extension HostPlacer {
 
     private mutating func decideCount(_ name: WorkloadName, at now: MonotonicTime) {
         guard let wish = wishes[name], let range = wish.place.range else { return }
+        // A runner that has just begun goes on with the instances that it finds.
+        let found = sheet.claims.keys.filter { $0.workload == name }.map { UInt64($0.number) + 1 }.max() ?? 0
         var scaler =
-            scalers[name] ?? InstanceScaler(statedCount(name) ?? UInt64(wish.count), at: now)
+            scalers[name] ?? InstanceScaler(statedCount(name) ?? max(found, UInt64(wish.count)), at: now)
         if scaler.next <= now {
             let usages = (0..<UInt32(clamping: range.clamped(scaler.count))).map { usage(of: Slot(name, $0)) }
             scaler.decide(usages, range, wish.place.reserve, at: now)
@@ -63,7 +65,8 @@ extension HostPlacer {
     /// How many instances there are of a workload and why, for people who look; nil where that doesn't go by their work.
     package func scale(of name: WorkloadName) -> String? {
         guard let wish = wishes[name], wish.isScaled, let range = wish.place.range else { return nil }
-        let reason = ([sheet] + knowledge.living.compactMap { knowledge.hosts[$0]?.sheet })
+        let reason =
+            livingHosts
             .compactMap { $0.counts[name] }.first { $0.number == UInt64(wish.count) }?.reason
         return range.wording(of: UInt64(wish.count), reason ?? "their work isn't measured yet")
     }

@@ -10,10 +10,11 @@ extension HostPlacer {
         var loads: HostLoads?
         for name in openSlots.keys.sorted() {
             guard let wish = wishes[name] else { continue }
-            let areMet = areMet(wish.needs)
+            let areMet = wish.needs.allSatisfy { isMet($0) }
             refuseWithoutRoom(wish)
             for slot in openSlots[name] ?? []
             where isWanted(slot, wish, mayBegin: areMet || isReplacement(slot, wish), &loads, at: now) {
+                if isReplacement(slot, wish) { replacements.insert(slot) }
                 orders.append(claim(slot, wish))
                 refuseWithoutRoom(wish)
             }
@@ -61,23 +62,6 @@ extension HostPlacer {
             if !open.isEmpty { openSlots[name] = open }
         }
         knowledge.doubts = []
-    }
-
-    private func areMet(_ needs: [Need]) -> Bool {
-        needs.allSatisfy { need in
-            let wanted: [HostSheet.Claim.Standing] =
-                need.condition == .completed ? [.completed] : [.ready, .leaving]
-            return (0..<max(1, wishes[need.workload]?.count ?? 1)).contains { number in
-                let slot = Slot(need.workload, number)
-                return holders(of: slot).contains { host in
-                    // What is known from the disk alone may be long gone.
-                    guard let standing = claim(of: slot, by: host)?.standing, wanted.contains(standing) else {
-                        return false
-                    }
-                    return standing == .completed || !knowledge.absent.contains(host)
-                }
-            }
-        }
     }
 
     /// Whether the slot was served before, so that it has had what it needs: where that is away by now, too, it doesn't
@@ -154,8 +138,7 @@ extension HostPlacer {
         guard hasFailed(wish, on: host), holders(of: slot).isEmpty else { return false }
         var healthy = host
         healthy.refusals[wish.workload] = nil
-        let others = [sheet] + knowledge.living.compactMap { knowledge.hosts[$0]?.sheet }
-        return isFit(healthy, for: wish) && !others.contains { isFit($0, for: wish) }
+        return isFit(healthy, for: wish) && !livingHosts.contains { isFit($0, for: wish) }
     }
 
     /// Above that of each claim that is known.
@@ -182,7 +165,7 @@ extension HostPlacer {
     ) -> String? {
         var known = loads ?? HostLoads(knowledge, sheet)
         known.count(wish, knowledge, sheet)
-        let fit = ([sheet] + knowledge.living.compactMap { knowledge.hosts[$0]?.sheet }).filter { host in
+        let fit = livingHosts.filter { host in
             !passed.contains(host.host) && host.claims[slot] == nil && mayTake(slot, wish, host)
                 && known.hasRoom(on: host, for: wish)
         }

@@ -11,22 +11,15 @@ extension HostPlacer {
     }
 
     /// Why a host may not have it; nil where it may.
-    private func obstacle(_ host: HostSheet, _ wish: PlacedWish) -> String? {
-        switch host.duty {
-        case .open: break
-        case .cordoned: return "it is cordoned"
-        case .drained: return "it is drained"
-        }
-        let home = wish.place.home
-        if !home.isEmpty, home != host.host { return "it must not run twice, and stays on \(home)" }
+    func obstacle(_ host: HostSheet, _ wish: PlacedWish) -> HostAnswer.Obstacle? {
+        if host.duty != .open, !wish.ignoresDuty { return .duty(host.duty) }
+        if !wish.place.home.isEmpty, wish.place.home != host.host { return .home(wish.place.home) }
         if let condition = wish.place.conditions.first(where: { !host.meets($0) }) {
-            return "it isn't \(condition.spelling)"
+            return .condition(condition)
         }
         for volume in wish.volumes.sorted() where !host.volumes.contains(volume) {
             let there = (others + [sheet]).filter { $0.volumes.contains(volume) }
-            guard there.isEmpty else {
-                return "the volume \(volume) lies on \(there.map(\.host).sorted().joined(separator: ", "))"
-            }
+            if !there.isEmpty { return .volume(volume, on: there.map(\.host).sorted()) }
         }
         return nil
     }
@@ -55,39 +48,5 @@ extension HostPlacer {
                 + "\(Double(need.processors) / 1000) that are needed"
         }
         return nil
-    }
-
-    /// What each host says to a workload, for people who ask.
-    package func answers(to name: WorkloadName, at now: MonotonicTime) -> [(host: String, says: String)] {
-        guard let wish = wishes[name] else { return [] }
-        return (others + [sheet]).sorted { $0.host < $1.host }.map { host in
-            let slots = host.claims.filter { $0.key.workload == name }
-            if !isAlive(host.host, at: now) { return (host.host, "doesn't answer") }
-            let refusal = host.refusals[name].flatMap { $0.version == wish.version ? $0.reason : nil }
-            if !slots.isEmpty {
-                let names = slots.keys.sorted().map(\.description).joined(separator: ", ")
-                let isStarting = slots.values.contains { $0.standing == .starting }
-                let waits = slots.keys.sorted().compactMap { wait(of: $0, on: host.host) }
-                return (
-                    host.host,
-                    (isStarting ? "starts " : "runs ")
-                        + ([names] + waits + [refusal].compactMap { $0 }).joined(separator: "; ")
-                )
-            }
-            if let refusal { return (host.host, "can't have it: \(refusal)") }
-            if host.host == wish.place.home,
-                let last = (others + [sheet]).first(where: { other in
-                    other.claims.contains { $0.key.workload == name }
-                })
-            {
-                return (
-                    host.host,
-                    isAlive(last.host, at: now)
-                        ? "could run it once it has ended on \(last.host)"
-                        : "waits for \(last.host), where it may still run (mesh drain \(last.host) --off)"
-                )
-            }
-            return (host.host, obstacle(host, wish).map { "may not have it: \($0)" } ?? "could run it")
-        }
     }
 }

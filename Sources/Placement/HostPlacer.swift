@@ -19,6 +19,8 @@
 //   Hosts are judged by their heartbeats alone, and by the reader's own clock. What isn't known ends nothing: a wish
 //   is removed by a word that says so, never by being absent.
 //
+//   A host alone is a domain of one: it hears nobody, and so takes every slot itself.
+//
 //   What depends on the number of all slots is done when something changes (`Knowledge`), not at each decision.
 
 import Primitives
@@ -36,6 +38,8 @@ package struct HostPlacer: Sendable {
         package var isNewcomer = false
         /// Why it can't run some workloads, whatever room it has.
         package var obstacles: [WorkloadName: String] = [:]
+        /// Needs that workloads meet which this placer has no order for.
+        package var metNeeds: Set<Need> = []
 
         package init() {}
     }
@@ -57,6 +61,8 @@ package struct HostPlacer: Sendable {
         package var standing: Standing
         /// It is ready, and has yet to show that its version works.
         package var isOnTrial = false
+        /// Nil for those that are usual with its standing.
+        package var signs: InstanceSigns?
 
         package init(epoch: UInt64, version: UInt64, standing: Standing) {
             (self.epoch, self.version, self.standing) = (epoch, version, standing)
@@ -102,6 +108,11 @@ package struct HostPlacer: Sendable {
     var scalers: [WorkloadName: InstanceScaler] = [:]
     /// What this host's own instances use.
     package var usages: [Slot: InstanceScaler.Usage] = [:]
+    /// Slots whose programs aren't started now, since their needs aren't met.
+    package internal(set) var held: Set<Slot> = []
+    /// Slots that take a lost instance's place, and have yet to start.
+    var replacements: Set<Slot> = []
+    var metNeeds: Set<Need> = []
     private var awakeAt: MonotonicTime?
     private var wakesAt: MonotonicTime?
     /// When `decide` has something to say again, if nothing is heard before; each heartbeat may put it off.
@@ -116,6 +127,17 @@ package struct HostPlacer: Sendable {
     package mutating func take(_ wish: PlacedWish, isNew: Bool = false) {
         knowledge.take(wish)
         if isNew { ordered.insert(wish.workload) }
+    }
+
+    /// Another placer decides about the workload from now on. Nothing of it ends.
+    package mutating func release(_ name: WorkloadName) {
+        knowledge.release(name)
+        sheet.claims = sheet.claims.filter { $0.key.workload != name }
+    }
+
+    /// Whether this host has the slot, or may yet get it.
+    package func mayGet(_ slot: Slot) -> Bool {
+        sheet.claims[slot] != nil || openSlots[slot.workload]?.contains(slot) == true
     }
 
     /// A host's heartbeat: any other number than before.
@@ -153,6 +175,9 @@ package struct HostPlacer: Sendable {
     /// Sheets of all other hosts that were ever heard of.
     package var others: [HostSheet] { knowledge.hosts.values.map(\.sheet) }
 
+    /// This one, and those that were alive at the last decision.
+    var livingHosts: [HostSheet] { [sheet] + knowledge.living.compactMap { knowledge.hosts[$0]?.sheet } }
+
     package func isAlive(_ host: String, at now: MonotonicTime) -> Bool {
         host == sheet.host || knowledge.isAlive(host, at: now)
     }
@@ -174,6 +199,7 @@ package struct HostPlacer: Sendable {
         let before = sheet
         (sheet.duty, sheet.capacity) = (facts.duty, facts.capacity)
         (sheet.labels, sheet.volumes, sheet.details) = (facts.labels, facts.volumes, facts.details)
+        metNeeds = facts.metNeeds
         if sheet.duty != before.duty || sheet.labels != before.labels { knowledge.doubtAll() }
         // Another version, or the same one after another, is tried anew.
         failures = failures.filter {
@@ -196,6 +222,7 @@ package struct HostPlacer: Sendable {
                 knowledge.noteServing(sheet)
             }
             orders += fillOpenSlots(at: now)
+            holdForNeeds()
         }
         if sheet != before { sheet.number += 1 }
         return orders

@@ -33,6 +33,9 @@ package struct HostSheet: Hashable, Sendable {
         package var standing: Standing
         /// It is ready, and hasn't run for long enough to show that its version works.
         package var isOnTrial = false
+        /// Nil for the usual ones.
+        var statedSigns: InstanceSigns?
+        package var signs: InstanceSigns { statedSigns ?? InstanceSigns(usualFor: standing) }
 
         package init(epoch: UInt64, version: UInt64, standing: Standing) {
             (self.epoch, self.version, self.standing) = (epoch, version, standing)
@@ -149,7 +152,9 @@ extension HostSheet {
         fields.known[Key.claims] = .array(
             claims.sorted { $0.key < $1.key }.map { slot, claim -> CBOR in
                 let numbers = [claim.epoch, claim.version, claim.standing.rawValue].map { CBOR.unsigned($0) }
-                return .array([slot.item] + numbers + (claim.isOnTrial ? [CBOR.bool(true)] : []))
+                let signs = claim.statedSigns.map { [CBOR.unsigned($0.rawValue)] } ?? []
+                let isLonger = claim.isOnTrial || !signs.isEmpty
+                return .array([slot.item] + numbers + (isLonger ? [CBOR.bool(claim.isOnTrial)] + signs : []))
             })
         fields.known[Key.asks] = .array(
             asks.sorted { $0.key < $1.key }.map { slot, ask in
@@ -202,7 +207,12 @@ extension HostSheet {
             var claim = Claim(
                 epoch: numbers[0], version: numbers[1],
                 standing: Claim.Standing(rawValue: numbers[2]) ?? .starting)
-            if case .array(let parts) = item, parts.count > 4 { claim.isOnTrial = parts[4] == .bool(true) }
+            if case .array(let parts) = item, parts.count > 4 {
+                claim.isOnTrial = parts[4] == .bool(true)
+                if case .unsigned(let signs)? = parts.dropFirst(5).first {
+                    claim.statedSigns = InstanceSigns(rawValue: signs)
+                }
+            }
             claims[try HostSheet.slot(item)] = claim
         }
         for item in try fields.array(Key.asks, "asks") {

@@ -48,6 +48,13 @@ struct Knowledge: Sendable {
         if wish.isRemoved || wish.place.count == .number(0) { served = served.filter { $0.workload != name } }
     }
 
+    mutating func release(_ name: WorkloadName) {
+        var wish = PlacedWish(workload: name, version: 0)
+        wish.isRemoved = true
+        take(wish)
+        wishes[name] = nil
+    }
+
     /// How many instances there are to be from now on.
     mutating func scale(_ name: WorkloadName, to count: UInt64) {
         guard let before = wishes[name]?.count else { return }

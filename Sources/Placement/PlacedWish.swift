@@ -15,9 +15,16 @@ package struct PlacedWish: Hashable, Sendable {
     var scaled: UInt64?
     /// Whether nobody wants it any more. A wish that is merely not there ends nothing.
     package var isRemoved = false
+    /// Whether it runs on a host that is cordoned or drained, too: mesh's own services of one host do.
+    package var ignoresDuty = false
 
     package init(workload: WorkloadName, version: UInt64, place: PlaceSettings = PlaceSettings()) {
         (self.workload, self.version, self.place) = (workload, version, place)
+    }
+
+    package init(_ work: PlacedList.Work) {
+        self.init(workload: work.workload, version: work.version, place: work.place)
+        (volumes, needs) = (Set(work.volumes), work.needs)
     }
 
     var count: UInt32 {

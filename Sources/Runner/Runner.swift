@@ -3,14 +3,15 @@
 // Theory of operation
 //
 //   One thread, one epoll: the socket at which `mesh` asks, its clients, signals, and a descriptor of each launch's
-//   process, which is readable once that has ended. What is to be done says the Keeper; what is wanted is on the disk
-//   before it is done.
+//   process, which is readable once that has ended. Orders go to a placer (Placing), which assigns instances to this host.
+//   The Keeper says when each of those is started, checked and ended.
 //
 //   Launches are sessions of their own and live on without the runner. The next one finds them by their records, and
 //   watches them as its own, but for their exit codes, which only a parent hears.
 
 import CLinuxShims
 import Glibc
+import Placement
 import Primitives
 import SidecarProtocol
 
@@ -23,12 +24,14 @@ final class Runner {
     enum Source {
         case listener
         case signals
-        case client(RunnerClient)
+        case client(ClientConnection)
         case launch(Slot, process: pid_t, pidfd: Int32)
         /// Its end, or what it says.
         case check(CheckName)
         /// One of several programs, which is to end.
         case ending(ProgramEnding)
+        /// A sidecar's answer to a new config.
+        case reload(Slot)
     }
 
     let files: KeptFiles
@@ -40,7 +43,9 @@ final class Runner {
     var keeper = Keeper()
     var timetable = Timetable()
     var scaling = Scaling()
-    /// Nil where this host decides for itself alone.
+    /// For the orders of this host alone.
+    let own: Placing
+    /// For the domain's; nil where this host takes no part in one.
     var placing: Placing?
     var nodeNotice = NodeNotice()
     /// The connection of the program at the hosts' shared state.
@@ -50,8 +55,7 @@ final class Runner {
     private var clients = 0
     var instances: InstanceSearch
     var volumeUses: VolumeUses
-    /// What was stopped, and stands on the disk as wanted: there was no room.
-    var unsaved: Set<Slot> = []
+    var reloads: [Slot: Reload] = [:]
     private var checks: [CheckName: (check: RunningCheck, tokens: [UInt64])] = [:]
     private var isEnding = false
     /// Whether it ends as soon as all workloads have.
@@ -70,6 +74,7 @@ final class Runner {
         self.log = log
         self.listener = listener
         self.signals = signals
+        own = Placing(own: files.paths, log: log)
         instances = InstanceSearch(paths: files.paths)
         volumeUses = VolumeUses(paths: files.paths)
         watch(listener, as: .listener)
@@ -93,15 +98,12 @@ final class Runner {
         recall()
         var tokens = [UInt64](repeating: 0, count: 64)
         while true {
-            for process in keeper.awaited { _ = hasBegun(process) }
             if !isClosing {
                 startScheduled()
                 scale(at: Runner.now())
             }
-            carryOut(keeper.orders(at: Runner.now()))
+            settle()
             killLateEndings(at: Runner.now())
-            saveStops()
-            place(at: Runner.now())
             if isEnding || isClosing && !keeper.kept.values.contains(where: \.phase.isEnding) { return }
             if isIdle(at: Runner.now()) { return }
             let count = mesh_epoll_wait(epoll, &tokens, 64, timeout())
@@ -112,7 +114,7 @@ final class Runner {
     }
 
     private func isIdle(at now: MonotonicTime) -> Bool {
-        guard keeper.kept.isEmpty, clients == 0 else {
+        guard keeper.kept.isEmpty, own.placer.sheet.claims.isEmpty, clients == 0 else {
             idleUntil = nil
             return false
         }
@@ -124,13 +126,11 @@ final class Runner {
     private func timeout() -> Int32 {
         let now = Runner.now()
         let leanAt = isLean ? nil : now + .seconds(5)
-        let savesAt = unsaved.isEmpty ? nil : now + Limits.savingSpan
-        let due = MonotonicTime?.earlier(
-            .earlier(.earlier(keeper.next, nextEnding), .earlier(placing?.next, savesAt)),
-            .earlier(.earlier(nextScheduled(at: now), scaling.next), .earlier(idleUntil, leanAt)))
-        guard let next = due else { return -1 }
-        // Whoever waits for a program's begin isn't told of it.
-        if !keeper.awaited.isEmpty { return 5 }
+        let times = [
+            keeper.next, nextEnding, own.next, placing?.next, nextScheduled(at: now), scaling.next, idleUntil,
+            leanAt,
+        ]
+        guard let next = times.compactMap({ $0 }).min() else { return -1 }
         let left = next - now
         return left.nanoseconds == 0 ? 0 : Int32(clamping: left.milliseconds + 1)
     }
@@ -161,6 +161,7 @@ final class Runner {
             ended(name, process)
         case .check(let name)?: takeCheck(name)
         case .ending(let ending)?: if ending.isOver() { forget(ending, token) }
+        case .reload(let slot)?: takeReload(slot)
         case nil: return
         }
     }
@@ -168,29 +169,49 @@ final class Runner {
     // MARK: Launches
 
     private func recall() {
+        var restored: Set<WorkloadName> = []
         for known in files.load(complain: log) {
-            let name = Slot(known.wish.workload, known.number)
-            let files = files.at(known.number)
-            let record = LaunchRecord.running(by: files.launch(name.workload))
-            let pidfd = record.map { mesh_pidfd_open($0.process) } ?? -1
-            let process = pidfd >= 0 ? record?.process : nil
-            if let process { watch(pidfd, as: .launch(name, process: process, pidfd: pidfd)) }
-            if process != nil { volumeUses.note(known.wish.volumes, at: Runner.wall()) }
-            // What ran here by a decision of all hosts, and has ended, is theirs to start.
-            let end = process == nil ? files.end(of: name.workload) : nil
-            let isTheirs = known.placement != nil && end == nil && !known.wish.schedule.isSet
-            guard process != nil || !isTheirs && !known.wish.isExtra(known.number) else {
-                files.remove(name.workload)
+            let name = known.wish.workload
+            let isWithoutOrder =
+                known.placement.map { $0.scope == .host && own.order(of: name) == nil } ?? true
+            if isWithoutOrder, restored.insert(name).inserted {
+                own.restore(known.wish, isStopped: !known.isWanted, at: Runner.now())
+            }
+            if let placement = known.placement, placement.scope == .domain || !restored.contains(name) {
+                recall(known, by: placement)
                 continue
             }
-            carryOut(
-                keeper.recall(
-                    known.wish, former: files.former(of: name.workload), as: known.number,
-                    by: known.placement, isWanted: known.isWanted,
-                    process: process, end: end, at: Runner.now()))
-            schedule(known.wish, since: files.time(of: name.workload))
+            let placement = Keeper.Placement(.host, epoch: 1, version: known.wish.version(turn: 0))
+            try? files.at(known.number).save(known.wish, isWanted: known.isWanted, by: placement)
+            recall(known, by: placement)
         }
-        if keeper.kept[Slot(Placing.workload)] != nil { beginPlacing() }
+        guard own.works[WorkloadName.domainStore]?.isWanted == true else { return }
+        do throws(RunnerFailure) { placing = try Placing(domain: files.paths, log: log) } catch {
+            log("\(error)")
+        }
+    }
+
+    private func recall(_ known: KeptFiles.Known, by placement: Keeper.Placement) {
+        let name = Slot(known.wish.workload, known.number)
+        let files = files.at(known.number)
+        let record = LaunchRecord.running(by: files.launch(name.workload))
+        let pidfd = record.map { mesh_pidfd_open($0.process) } ?? -1
+        let process = pidfd >= 0 ? record?.process : nil
+        if let process { watch(pidfd, as: .launch(name, process: process, pidfd: pidfd)) }
+        if process != nil { volumeUses.note(known.wish.volumes, at: Runner.wall()) }
+        let end = process == nil ? files.end(of: name.workload) : nil
+        // Another host may run by now what the domain had placed here.
+        let isTheirs =
+            placement.scope == .domain && known.isWanted && end == nil && !known.wish.schedule.isSet
+        guard process != nil || !isTheirs && UInt64(known.number) < Limits.instancesMaximum else {
+            return files.remove(name.workload)
+        }
+        carryOut(
+            keeper.recall(
+                known.wish, as: known.number, by: placement, isWanted: known.isWanted, process: process,
+                end: end,
+                at: Runner.now()))
+        schedule(known.wish, since: files.time(of: name.workload))
     }
 
     func carryOut(_ orders: [Keeper.Order]) {
@@ -202,11 +223,7 @@ final class Runner {
             case .remove(let name):
                 files.at(name.number).remove(name.workload)
                 launch.at(name.number).forgetChanges(of: name.workload)
-                // The host has left its domain, and may take part in another one.
-                if name == Slot(Placing.workload) {
-                    placing?.forgetPlaced()
-                    placing = nil
-                }
+                if name == Slot(WorkloadName.domainStore) { leaveDomain() }
                 if keeper.instances(of: name.workload).isEmpty {
                     timetable.take(Schedule(), of: name.workload, at: Runner.wall(), TimeZones.offset)
                 }
@@ -220,22 +237,20 @@ final class Runner {
     }
 
     private func start(_ name: Slot) {
-        guard var wish = keeper.kept[name]?.current else { return }
+        guard let entry = keeper.kept[name] else { return }
+        var wish = entry.wish
         do throws(RunnerFailure) {
-            if name.workload.namespace == Placing.workload.namespace {
+            if IdentityPattern.meshOwn.matches(name.workload) {
                 // What mesh itself runs is found beside this program.
                 let own = try RunnerProgram.ownPath()
                 wish.surroundings.append("PATH=\(own[..<(own.lastIndex(of: "/") ?? own.endIndex)])")
             }
-            let placement = keeper.kept[name]?.placement
-            if keeper.kept[name]?.isExtra == true {
-                try files.at(name.number).save(wish, isWanted: true, by: placement)
-            }
+            if entry.isExtra { try files.at(name.number).save(wish, isWanted: true, by: entry.placement) }
             files.at(name.number).note(nil, of: name.workload)
-            files.at(name.number).note(former: keeper.kept[name]?.former, of: name.workload)
             let others = keeper.instances(of: name.workload).filter { $0.slot != name }
             let process = try launch.at(name.number).start(
-                wish, isPlaced: placement != nil, hasOthers: others.contains { $0.phase.process != nil })
+                wish, isPlaced: entry.placement.scope == .domain,
+                hasOthers: others.contains { $0.phase.process != nil })
             let pidfd = mesh_pidfd_open(process)
             guard pidfd >= 0 else {
                 let failure = RunnerFailure("can't watch its process", code: errno)
@@ -255,6 +270,7 @@ final class Runner {
     private func ended(_ name: Slot, _ process: pid_t) {
         for check in checks.keys where check.slot == name { endCheck(check) }
         forgetEndings(of: process)
+        endReload(name)
         instances.forget(process)
         volumeUses.note(keeper.kept[name]?.wish.volumes ?? [], at: Runner.wall())
         keeper.begun[process] = nil
@@ -320,7 +336,7 @@ final class Runner {
     // MARK: Clients
 
     private func accept() {
-        guard let client = RunnerClient.accept(from: listener) else { return }
+        guard let client = ClientConnection.accept(from: listener) else { return }
         guard clients < Limits.runnerClientsMaximum else {
             close(client.socket)
             return
@@ -329,7 +345,7 @@ final class Runner {
         watch(client.socket, as: .client(client))
     }
 
-    private func serve(_ asking: RunnerClient, _ token: UInt64) {
+    private func serve(_ asking: ClientConnection, _ token: UInt64) {
         var client = asking
         guard let requests = client.requests(), requests.allSatisfy({ serve($0, client, token) }) else {
             sources[token] = nil
@@ -337,7 +353,7 @@ final class Runner {
             clients -= 1
             if relay == token {
                 relay = nil
-                placing?.leaveState()
+                placing?.store?.leave()
             }
             return
         }
@@ -345,90 +361,15 @@ final class Runner {
     }
 
     /// False where the client doesn't take its answer.
-    private func serve(_ request: RunnerRequest, _ client: RunnerClient, _ token: UInt64) -> Bool {
+    private func serve(_ request: RunnerRequest, _ client: ClientConnection, _ token: UInt64) -> Bool {
         switch request {
         case .relay:
             relay = token
-            placing?.enterState()
+            placing?.enterStore()
         case .told(let key, let value):
             if relay == token { placing?.hear(key, value, at: Runner.now(), log) }
         default: return client.send(answer(request))
         }
         return true
-    }
-
-    private func answer(_ request: RunnerRequest) -> RunnerAnswer {
-        do throws(RunnerFailure) {
-            switch request {
-            case .list: return .list(reports())
-            case .keep(let bytes, let restarts): try keep(bytes, restarts: restarts)
-            case .stop(let name): try change(name, isWanted: false) { $0.stop($1, at: $2) }
-            case .restart(let name): try change(name, isWanted: true) { $0.restart($1, at: $2) }
-            // Should the runner end before the program does, the next one goes on ending it.
-            case .forget(let name): try change(name, isWanted: false) { $0.forget($1, at: $2) }
-            case .takePart, .place, .order, .formerOrder, .orderAfter, .placeFormer, .hosts, .opinions,
-                .placed,
-                .relay, .told:
-                return try answerPlacing(request)
-            }
-            return .done
-        } catch { return .refused(error.description) }
-    }
-
-    private func keep(_ bytes: [UInt8], restarts: Bool) throws(RunnerFailure) {
-        guard let wish = try? Wish(canonical: bytes) else {
-            throw RunnerFailure(
-                "the wish is of another version", fix: "install mesh and mesh-runner together")
-        }
-        let count = count(of: wish)
-        try hold(wish, count: count, restarts: restarts)
-        if count == 0 { carryOut(keeper.stop(Slot(wish.workload), at: Runner.now())) }
-        schedule(wish)
-    }
-
-    /// Keeps so many instances, and ends all others.
-    func hold(_ wish: Wish, count: UInt32, restarts: Bool? = nil) throws(RunnerFailure) {
-        let former = keeper.instances(of: wish.workload).map(\.slot)
-        guard keeper.kept.count - former.count + Int(count) <= Limits.keptWorkloadsMaximum else {
-            throw RunnerFailure(
-                "\(Limits.keptWorkloadsMaximum) workloads are kept already", fix: "remove some by mesh rm")
-        }
-        for number in 0..<max(1, count) {
-            // Where only their number changes, those that are there aren't touched.
-            if restarts == nil, keeper.kept[Slot(wish.workload, number)]?.isForgotten == false { continue }
-            try files.at(number).save(wish, isWanted: count > 0)
-            carryOut(keeper.keep(wish, as: number, restarts: restarts ?? false, at: Runner.now()))
-            files.at(number).note(former: keeper.kept[Slot(wish.workload, number)]?.former, of: wish.workload)
-        }
-        for slot in former where slot.number >= max(1, count) && keeper.kept[slot]?.isExtra != true {
-            try files.at(slot.number).save(wish, isWanted: false)
-            carryOut(keeper.forget(slot, at: Runner.now()))
-        }
-    }
-
-    /// The same for all instances of a workload.
-    private func change(
-        _ name: WorkloadName, isWanted: Bool,
-        _ body: (inout Keeper, Slot, MonotonicTime) -> [Keeper.Order]
-    ) throws(RunnerFailure) {
-        let entries = keeper.instances(of: name)
-        guard !entries.isEmpty else { throw RunnerFailure("\(name) isn't kept here", fix: "see mesh ps") }
-        // One that this host has kept alone may stand beside some that all hosts have placed.
-        let own = entries.filter { $0.placement == nil }
-        guard !own.isEmpty else {
-            throw RunnerFailure("\(name) is here by a decision of all hosts", fix: "use mesh stop or mesh rm")
-        }
-        for entry in own {
-            do throws(RunnerFailure) {
-                try files.at(entry.slot.number).save(entry.wish, isWanted: isWanted)
-                unsaved.remove(entry.slot)
-            } catch {
-                // It may be what fills the disk.
-                guard !isWanted else { throw error }
-                unsaved.insert(entry.slot)
-                log("\(entry.slot) is stopped, which isn't on the disk yet: \(error)")
-            }
-            carryOut(body(&keeper, entry.slot, Runner.now()))
-        }
     }
 }

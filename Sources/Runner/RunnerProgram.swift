@@ -14,7 +14,7 @@ package enum RunnerProgram {
         case ["--detach"]: detach()
         case let words where words.starts(with: ["hold", "--"]) && words.count > 2:
             exit(Holder.run(Array(words.dropFirst(2))))
-        case let words where words.count == 2 && words[0] == "place": exit(StateRelay.run(words[1]))
+        case let words where words.count == 2 && words[0] == "place": exit(StoreRelay.run(words[1]))
         case let words where words.count > 1 && words[0] == "door": exit(Door.run(Array(words.dropFirst())))
         case ["--help"], ["-h"]:
             print(usage)

@@ -103,16 +103,16 @@ struct InstanceBudgetTests {
                 world.apply(wish, on: 0)
             }
             var fewest = 3
-            var said: Set<String> = []
+            var said: Set<BudgetWait> = []
             for _ in 0..<3_000 {
                 world.run(for: .milliseconds(10))
                 fewest = min(fewest, ready(world))
                 said.formUnion(
-                    world.hosts[0].placer.answers(to: wishes[2].workload, at: world.now).map(\.says))
+                    world.hosts[0].placer.answers(to: wishes[2].workload).flatMap(\.waits))
             }
             #expect(fewest == 2 && world.tally.doubled.isEmpty, "seed \(seed): \(fewest)")
             #expect(world.hosts[3].programs.count == 3, "seed \(seed): \(world.shortcomings)")
-            #expect(said.contains { $0.contains("waits there: 1 of 3 may be missing") }, "\(said)")
+            #expect(said.contains { $0.total == 3 && $0.ready == 2 && !$0.isForGood }, "\(said)")
         }
     }
 
@@ -128,7 +128,7 @@ struct InstanceBudgetTests {
         world.apply(wish, on: 0)
         world.run(for: .seconds(20))
         #expect(world.hosts[0].programs.count == 1 && world.tally.ends == 0)
-        let says = world.hosts[1].placer.answers(to: wish.workload, at: world.now).map(\.says)
-        #expect(says.contains { $0.contains("so that none can go") }, "\(says)")
+        let says = world.hosts[1].placer.answers(to: wish.workload).flatMap(\.waits)
+        #expect(says.contains { $0.isForGood }, "\(says)")
     }
 }

@@ -74,6 +74,23 @@ struct PlacementWorldTests {
         #expect(world.shortcomings.isEmpty && world.tally.starts == 2, "\(world.shortcomings)")
     }
 
+    @Test("hosts that join while work runs start and end nothing, and take it over when the first one dies")
+    func joins() throws {
+        for seed: UInt64 in 1...20 {
+            var world = world(1, seed: seed)
+            for name in ["a", "b"] { world.apply(try wish(name, instances: 2), on: 0) }
+            for _ in 0..<2 {
+                world.run(for: .milliseconds(seed * 100))
+                world.join()
+            }
+            world.run(for: .seconds(10))
+            #expect(world.tally.starts == 4 && world.tally.ends == 0, "seed \(seed): \(world.tally)")
+            world.crash(0)
+            world.run(for: .seconds(6))
+            #expect(world.shortcomings.isEmpty, "seed \(seed): \(world.shortcomings)")
+        }
+    }
+
     @Test("a cut ends nothing that ran; doubles are gone once it is healed")
     func cut() throws {
         for seed: UInt64 in 1...20 {

@@ -56,7 +56,7 @@ import Testing
         var wish = KeeperTests.wish()
         wish.health = Self.check(restarts: restarts)
         var keeper = Keeper()
-        _ = keeper.keep(wish, restarts: false, at: Self.begin)
+        _ = keeper.keep(wish, by: KeeperTests.placement, at: Self.begin)
         _ = keeper.orders(at: Self.begin)
         keeper.started(KeeperTests.web, process: 10, at: Self.begin)
         var now = Self.begin
@@ -87,7 +87,7 @@ import Testing
         #expect(keeper.next == nil)
         var wish = KeeperTests.wish()
         wish.health = Self.check()
-        #expect(keeper.keep(wish, restarts: false, at: Self.begin) == [])
+        #expect(keeper.update(KeeperTests.web, to: wish, by: KeeperTests.placement, at: Self.begin) == [])
         #expect(keeper.next == Self.begin + .milliseconds(100))
         #expect(
             keeper.orders(at: Self.begin + .milliseconds(100)) == [.check(KeeperTests.web, process: 10)])
@@ -99,7 +99,7 @@ import Testing
         wish.readiness = .check(Self.check(restarts: false))
         var keeper = Keeper()
         let (web, now) = (KeeperTests.web, Self.begin + .milliseconds(100))
-        _ = keeper.keep(wish, restarts: false, at: Self.begin)
+        _ = keeper.keep(wish, by: KeeperTests.placement, at: Self.begin)
         _ = keeper.orders(at: Self.begin)
         keeper.started(web, process: 10, at: Self.begin)
         #expect(keeper.kept[web]?.report(at: now).isUnready == true)
@@ -112,13 +112,16 @@ import Testing
         // By its health, where the file says so.
         wish.health = Self.check(restarts: false)
         wish.readiness = .healthy
-        #expect(keeper.keep(wish, restarts: false, at: now) == [])
+        #expect(keeper.update(KeeperTests.web, to: wish, by: KeeperTests.placement, at: now) == [])
         #expect(keeper.orders(at: now + .milliseconds(100)) == [.check(web, process: 10)])
         #expect(
             keeper.checked(web, process: 10, .ill("no"), at: now) == [
                 .tell(web, process: 10, isReady: false)
             ])
         wish.readiness = nil
-        #expect(keeper.keep(wish, restarts: false, at: now) == [.tell(web, process: 10, isReady: true)])
+        #expect(
+            keeper.update(KeeperTests.web, to: wish, by: KeeperTests.placement, at: now) == [
+                .tell(web, process: 10, isReady: true)
+            ])
     }
 }

@@ -31,14 +31,15 @@ import Testing
         wish.preparation.folders = [.init(path: "/run/a", mode: 0o700)]
         wish.preparation.umask = 0o27
         wish.preparation.nice = -5
-        try files.save(wish, isWanted: false)
+        try files.save(wish, isWanted: false, by: KeeperTests.placement)
         let other = files.paths.keptFolder + "/default/broken"
         try FileManager.default.createDirectory(atPath: other, withIntermediateDirectories: true)
         try Data([1, 2]).write(to: URL(filePath: other + "/wish"))
         var complaints: [String] = []
         let loaded = files.load { complaints.append($0) }
         #expect(loaded.count == 1 && loaded[0].wish == wish && !loaded[0].isWanted && loaded[0].number == 0)
-        let placement = Keeper.Placement(epoch: 3, version: .max)
+        #expect(loaded[0].placement == KeeperTests.placement)
+        let placement = Keeper.Placement(.domain, epoch: 3, version: .max)
         try files.at(4).save(wish, isWanted: true, by: placement)
         let second = try #require(files.load { _ in }.first { $0.number == 4 })
         #expect(second.placement == placement && second.isWanted)
@@ -53,17 +54,17 @@ import Testing
     func stopsInPlace() throws {
         defer { finish() }
         let wish = KeeperTests.wish()
-        try files.save(wish, isWanted: true)
+        try files.save(wish, isWanted: true, by: KeeperTests.placement)
         let path = files.folder(wish.workload) + "/wish"
         func inode() -> ino_t {
             var status = stat()
             return stat(path, &status) == 0 ? status.st_ino : 0
         }
         let before = inode()
-        try files.save(wish, isWanted: false)
+        try files.save(wish, isWanted: false, by: KeeperTests.placement)
         #expect(inode() == before && before != 0)
         #expect(files.load { _ in }.first?.isWanted == false)
-        try files.save(wish, isWanted: true)
+        try files.save(wish, isWanted: true, by: KeeperTests.placement)
         #expect(files.load { _ in }.first?.isWanted == true)
     }
 
@@ -80,23 +81,11 @@ import Testing
         #expect(try #require(uses.times(of: [name], inUse: [])[name]) > 7)
     }
 
-    @Test("what runs by a former wish is known to the next runner")
-    func former() throws {
-        defer { finish() }
-        let (name, wish) = (KeeperTests.name, KeeperTests.wish(.onFailure))
-        try files.at(1).save(KeeperTests.wish(), isWanted: true)
-        #expect(files.at(1).former(of: name) == nil)
-        files.at(1).note(former: wish, of: name)
-        #expect(files.at(1).former(of: name) == wish && files.former(of: name) == nil)
-        files.at(1).note(former: nil, of: name)
-        #expect(files.at(1).former(of: name) == nil)
-    }
-
     @Test("an end that no start follows is known until the next start")
     func ends() throws {
         defer { finish() }
         let name = KeeperTests.name
-        try files.save(KeeperTests.wish(), isWanted: true)
+        try files.save(KeeperTests.wish(), isWanted: true, by: KeeperTests.placement)
         #expect(files.end(of: name) == nil)
         files.note(3 << 8, of: name)
         #expect(files.end(of: name) == .exited(code: 3, said: ""))
@@ -123,9 +112,9 @@ import Testing
     @Test("messages are read as they were written")
     func messages() throws {
         let requests: [RunnerRequest] = [
-            .list, .keep([1, 2], restarts: true), .stop(KeeperTests.name), .restart(KeeperTests.name),
+            .list, .keep([1, 2], restarts: true), .own(.place([5])), .own(.hosts),
             .forget(KeeperTests.name), .takePart, .place([3]), .order(KeeperTests.name),
-            .formerOrder(KeeperTests.name), .hosts, .opinions(KeeperTests.name), .relay,
+            .formerOrder(KeeperTests.name), .hosts, .relay,
             .told(key: "beat", value: [4]), .placed,
         ]
         for request in requests { #expect(try RunnerRequest(canonical: request.encoded()) == request) }
@@ -133,17 +122,18 @@ import Testing
             workload: KeeperTests.name, source: "/a", state: .waiting, process: 7, span: .seconds(3),
             restarts: 2,
             lastEnd: "exit code 1")
-        kept.wait = KeptWorkload.Wait(text: "for db to be healthy", isStuck: true)
         kept.health = KeptWorkload.Health(state: .unhealthy, reason: "refused")
         (kept.number, kept.isPlaced) = (2, true)
         var work = PlacedList.Work(KeeperTests.name)
-        (work.source, work.home, work.volumes, work.isWanted) = ("/a", "b", ["default/data"], false)
+        (work.source, work.place.home, work.volumes, work.version) = ("/a", "b", ["default/data"], 7)
+        work.needs = [Need(workload: KeeperTests.name, condition: .healthy)]
         var list = PlacedList()
-        (list.works, list.isHeard, list.formerHosts) = ([work], true, [[1]])
+        (list.works, list.isHeard, list.formerHosts, list.host) = ([work], true, [[1]], "a")
         for answer in [
             RunnerAnswer.placed(list), .placed(PlacedList()),
-            RunnerAnswer.list([kept]), .done, .refused("no; why"), .order(nil), .order([1]),
-            .hosts([PlacedHost(sheet: [1], isAlive: true)]), .opinions([HostOpinion(host: "a", says: "no")]),
+            RunnerAnswer.list([kept]), .done, .refused("no; not so", fix: "try again"), .order(nil),
+            .order([1]),
+            .hosts([PlacedHost(sheet: [1], isAlive: true)]),
             .tell(key: "beat", value: [5]),
         ] {
             #expect(try RunnerAnswer(canonical: answer.encoded()) == answer)

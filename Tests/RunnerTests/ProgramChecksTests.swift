@@ -22,7 +22,7 @@ import Testing
             ProgramChecks(program: "queue", health: nil, readiness: check(3)),
         ]
         var keeper = Keeper()
-        _ = keeper.keep(wish, restarts: false, at: begin)
+        _ = keeper.keep(wish, by: KeeperTests.placement, at: begin)
         _ = keeper.orders(at: begin)
         keeper.started(web, process: 10, at: begin)
         return keeper
@@ -73,47 +73,4 @@ import Testing
         #expect(keeper.kept[Self.web]?.phase == .running(process: 10, since: Self.begin))
         #expect(keeper.kept[Self.web]?.report(at: now).health?.state == .starting)
     }
-}
-
-@Suite("Instances that stay ready on one host") struct KeptBudgetTests {
-    private static let begin = KeeperTests.begin
-
-    @Test("one is changed only while enough others are ready, and one that isn't ready at once")
-    func turns() throws {
-        var wish = KeeperTests.wish()
-        wish.place.count = .number(3)
-        wish.place.budget = InstanceBudget(.number(2))
-        wish.readiness = .check(HealthCheck(test: .probe(ServiceProbe(port: 1, path: nil))))
-        var keeper = Keeper()
-        for number in 0..<3 as Range<UInt32> {
-            _ = keeper.keep(wish, as: number, restarts: false, at: begin)
-            _ = keeper.orders(at: begin)
-            keeper.started(Slot(KeeperTests.name, number), process: 10 + Int32(number), at: begin)
-        }
-        let now = begin + .milliseconds(100)
-        _ = keeper.orders(at: now)
-        for number in 0..<2 as Range<UInt32> {
-            let slot = Slot(KeeperTests.name, number)
-            _ = keeper.checked(slot, process: 10 + Int32(number), of: .readiness, .well, at: now)
-        }
-        // The third isn't ready, so that the first can't be missed, and the third itself can.
-        wish.configuration = [2]
-        var orders: [Keeper.Order] = []
-        for number in 0..<3 as Range<UInt32> {
-            orders += keeper.keep(wish, as: number, restarts: true, at: now)
-        }
-        #expect(orders == [])
-        let third = Slot(KeeperTests.name, 2)
-        #expect(keeper.orders(at: now) == [.signal(third, process: 12, isLast: false)])
-        #expect(keeper.reports(at: now)[0].wait?.text == "to be changed until 2 others are ready")
-        _ = keeper.ended(third, .killed(signal: 15), at: now)
-        #expect(keeper.orders(at: now) == [.start(third)])
-        keeper.started(third, process: 22, at: now)
-        let later = now + .milliseconds(100)
-        #expect(keeper.orders(at: later).contains(.check(third, process: 22, of: .readiness)))
-        _ = keeper.checked(third, process: 22, of: .readiness, .well, at: later)
-        #expect(keeper.orders(at: later) == [.signal(Slot(KeeperTests.name), process: 10, isLast: false)])
-    }
-
-    private var begin: MonotonicTime { Self.begin }
 }

@@ -47,7 +47,7 @@ import Testing
     /// One that runs as process 10, by its schedule.
     private static func running(_ overlap: Schedule.Overlap) throws -> Keeper {
         var keeper = Keeper()
-        #expect(keeper.keep(try wish(overlap), restarts: false, at: begin) == [])
+        #expect(keeper.keep(try wish(overlap), by: KeeperTests.placement, at: begin) == [])
         #expect(keeper.orders(at: begin) == [] && keeper.next == nil)
         #expect(keeper.timeCame(for: KeeperTests.name, at: begin) == ([], false))
         #expect(keeper.orders(at: begin) == [.start(web)])
@@ -63,7 +63,7 @@ import Testing
         // What runs goes on by the wish that it began with.
         var changed = try TimetableTests.wish(.forbid)
         changed.configuration = [2]
-        #expect(keeper.keep(changed, restarts: true, at: begin) == [])
+        #expect(keeper.keep(changed, by: KeeperTests.placement, at: begin) == [])
         #expect(keeper.ended(web, .exited(code: 0, said: ""), at: begin) == [])
         #expect(keeper.orders(at: begin) == [] && keeper.next == nil)
         #expect(keeper.restart(web, at: begin) == [])
@@ -86,29 +86,12 @@ import Testing
         #expect(keeper.orders(at: begin) == [.start(web)])
 
         keeper = try TimetableTests.running(.allow)
-        let beside = Slot(KeeperTests.name, 1)
+        let beside = Slot(KeeperTests.name, UInt32(Limits.instancesMaximum))
         #expect(keeper.timeCame(for: KeeperTests.name, at: begin) == ([], false))
         #expect(keeper.orders(at: begin) == [.start(beside)])
+        #expect(keeper.kept[beside]?.isExtra == true && keeper.kept[web]?.isExtra == false)
         keeper.started(beside, process: 11, at: begin)
         #expect(keeper.ended(beside, .exited(code: 1, said: ""), at: begin) == [.remove(beside)])
         #expect(keeper.kept.keys.map { $0 } == [web])
-    }
-
-    @Test("the same where all hosts have placed it: what runs beside it is this host's alone")
-    func placed() throws {
-        let (begin, web) = (TimetableTests.begin, TimetableTests.web)
-        let placement = Keeper.Placement(epoch: 1, version: 2)
-        var keeper = Keeper()
-        _ = keeper.keep(try TimetableTests.wish(.allow), by: placement, restarts: false, at: begin)
-        _ = keeper.timeCame(for: KeeperTests.name, at: begin)
-        _ = keeper.orders(at: begin)
-        keeper.started(web, process: 10, at: begin)
-        #expect(keeper.timeCame(for: KeeperTests.name, at: begin) == ([], false))
-        let beside = Slot(KeeperTests.name, UInt32(Limits.instancesMaximum))
-        #expect(keeper.orders(at: begin) == [.start(beside)])
-        #expect(keeper.kept[beside]?.isExtra == true && keeper.kept[beside]?.placement == placement)
-        #expect(keeper.kept[web]?.isExtra == false)
-        keeper.started(beside, process: 11, at: begin)
-        #expect(keeper.ended(beside, .exited(code: 0, said: ""), at: begin) == [.remove(beside)])
     }
 }

@@ -78,6 +78,9 @@ struct AppliedCompose {
         for (name, wish) in kept(in: paths) where wish.source != source {
             let isOfCompose = ComposeFolder.isNamed(String(wish.source.split(separator: "/").last ?? ""))
             guard isOfCompose, ComposeFolder.folder(of: wish.source) != plan.project.folder else { continue }
+            // The domain's project may have been applied on another host, from another folder.
+            let isOwn = StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.wish == nil
+            guard isOwn || StoredOrders.isSignedHere(name, in: paths) else { continue }
             throw Complaint(
                 "\(wish.source) is a project called \(plan.namespace), too, and \(name) is kept of it",
                 fix: "write another name: into one of them, or -p NAME", exitCode: 2)
@@ -85,12 +88,8 @@ struct AppliedCompose {
     }
 
     private func kept(in paths: MeshPaths) -> [(WorkloadName, Wish)] {
-        entries(of: "\(paths.keptFolder)/\(plan.namespace)").compactMap { name in
-            guard let workload = try? WorkloadName(namespace: plan.namespace, name: name),
-                let wish = Wish.kept(workload, in: paths)
-            else { return nil }
-            return (workload, wish)
-        }
+        StoredOrders.specs(in: paths).filter { $0.key.namespace == plan.namespace }.sorted { $0.key < $1.key }
+            .map { ($0.key, $0.value) }
     }
 
     /// Services that were applied of the same file, and that it doesn't name any more.
@@ -142,10 +141,9 @@ final class ComposePorts {
     private func kept(
         _ workload: WorkloadName, _ wanted: Publication, _ range: ClosedRange<UInt16>
     ) -> UInt16? {
-        guard let wish = Wish.kept(workload, in: place),
-            let before = try? ConfigurationCompiler.compile(
-                wish.configuration, file: wish.source, trustDomain: trustDomain
-            ).configuration
+        guard
+            let before = StoredOrders.spec(of: workload, in: place)?.readConfiguration(
+                trustDomain: trustDomain)
         else { return nil }
         let same = before.publish.first {
             $0.target == wanted.target && $0.port.protocol == wanted.port.protocol

@@ -87,7 +87,6 @@ struct AppliedFiles {
         workloads += found.map { workload in
             var workload = workload
             workload.wish.surroundings = AppliedFiles.surroundings()
-            workload.wish.keepsLog = workload.configuration.log == nil
             return workload
         }
     }
@@ -135,7 +134,6 @@ struct AppliedFiles {
         for var workload in found {
             try refuseMissing(workload)
             workload.wish.surroundings = AppliedFiles.surroundings()
-            workload.wish.keepsLog = workload.configuration.log == nil
             workloads.append(workload)
         }
     }
@@ -166,14 +164,10 @@ struct AppliedFiles {
                         fix: "add \"command: [PROGRAM, ARGUMENT]\"")
                 ])
         }
-        var wish = Wish(
-            workload: compiled.configuration.workload, configuration: bytes, source: path, folder: folder)
-        wish.health = compiled.configuration.health
-        wish.restart = compiled.configuration.restart
-        wish.needs = compiled.configuration.needs
-        return AppliedWorkload(
-            wish: wish, configuration: compiled.configuration, notes: compiled.notes,
-            isUnchecked: compiled.keys.contains("health") && wish.health == nil)
+        var workload = AppliedWorkload(compiled.configuration, source: path, folder: folder)
+        workload.notes = compiled.notes
+        workload.isUnchecked = compiled.keys.contains("health") && compiled.configuration.health == nil
+        return workload
     }
 
     private func refuseMissing(_ workload: AppliedWorkload) throws(Complaint) {

@@ -8,13 +8,7 @@ struct AppliedNeeds {
 
     /// Refuses what could never start.
     init(_ applied: [AppliedWorkload], in paths: MeshPaths) throws(Complaint) {
-        var wishes: [WorkloadName: Wish] = [:]
-        for namespace in entries(of: paths.keptFolder) {
-            for name in entries(of: "\(paths.keptFolder)/\(namespace)") {
-                guard let workload = try? WorkloadName(namespace: namespace, name: name) else { continue }
-                wishes[workload] = Wish.kept(workload, in: paths)
-            }
-        }
+        var wishes = StoredOrders.specs(in: paths)
         for workload in applied { wishes[workload.wish.workload] = workload.wish }
         if let circle = Need.circle(among: wishes.mapValues(\.needs)) {
             let way = (circle + [circle[0]]).map(\.description).joined(separator: " needs ")

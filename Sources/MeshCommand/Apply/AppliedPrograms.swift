@@ -107,18 +107,12 @@ struct AppliedPrograms {
         if let contradiction = configuration.contradictions().first {
             throw FileNote(1, contradiction.error.what, fix: contradiction.error.fix)
         }
-        var wish = Wish(
-            workload: configuration.workload, configuration: Array(YAMLText.file(configuration).utf8),
-            source: path, folder: program.folder ?? folder)
-        wish.environment = program.environment
-        wish.restart = configuration.restart
-        wish.needs = configuration.needs
-        wish.patience = program.patience
-        wish.preparation = program.preparation
-        wish.health = configuration.health
-        return AppliedWorkload(
-            wish: wish, configuration: configuration,
-            notes: program.notes.map { ConfigurationProblem(file: $0.file, line: $0.line, $0.error) })
+        var workload = AppliedWorkload(configuration, source: path, folder: program.folder ?? folder)
+        workload.wish.environment = program.environment
+        workload.wish.patience = program.patience
+        workload.wish.preparation = program.preparation
+        workload.notes = program.notes.map { ConfigurationProblem(file: $0.file, line: $0.line, $0.error) }
+        return workload
     }
 
     private func set(

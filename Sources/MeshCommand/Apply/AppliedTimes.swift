@@ -8,10 +8,10 @@ enum AppliedTimes {
     private static let zones = "/usr/share/zoneinfo"
 
     /// Refuses one of a time zone that nobody here knows, which the C library would take for UTC.
-    static func schedule(
-        of configuration: WorkloadConfiguration, in source: String
-    ) throws(Complaint) -> Schedule {
-        guard let trouble = trouble(of: configuration) else { return configuration.schedule }
+    static func refuseUnknownZone(of configuration: WorkloadConfiguration, in source: String)
+        throws(Complaint)
+    {
+        guard let trouble = trouble(of: configuration) else { return }
         throw Complaint(
             "\(source): \(configuration.workload): \(trouble.what)", fix: trouble.fix, exitCode: 2)
     }

@@ -11,25 +11,19 @@ extension AppliedWorkload {
     init(
         _ workload: ComposeWorkload, called name: String, source: String, folder: String, way: String
     ) throws(ConfigurationFailure) {
-        let configuration = workload.configuration
-        let text = Array(YAMLText.file(configuration).utf8)
-        guard text.count <= Limits.configurationBytesMaximum else {
+        let count = YAMLText.file(workload.configuration).utf8.count
+        guard count <= Limits.configurationBytesMaximum else {
             throw ConfigurationFailure(
                 file: workload.file,
                 problems: [
                     ConfigurationProblem(
-                        line: workload.line, "\(name) has \(text.count) bytes of settings",
+                        line: workload.line, "\(name) has \(count) bytes of settings",
                         fix: "keep them within \(Limits.configurationBytesMaximum)\(way)")
                 ])
         }
-        var wish = Wish(
-            workload: configuration.workload, configuration: text, source: source, folder: folder)
-        wish.restart = configuration.restart
-        wish.needs = configuration.needs
-        wish.health = configuration.health
+        self.init(workload.configuration, source: source, folder: folder)
         wish.preparation.limits = workload.limits
         if let patience = workload.patience { wish.patience = patience }
-        self.init(
-            wish: wish, configuration: configuration, compose: workload, isUnchecked: workload.isUnchecked)
+        (compose, isUnchecked) = (workload, workload.isUnchecked)
     }
 }

@@ -1,8 +1,10 @@
 import Applications
+import Primitives
 import SidecarProtocol
 
 /// One workload as a file wants it.
 struct AppliedWorkload {
+    /// Without the config, until `spec` puts that in.
     var wish: Wish
     var configuration: WorkloadConfiguration
     /// What can't be had as it stands there, a line each.
@@ -11,4 +13,45 @@ struct AppliedWorkload {
     var compose: ComposeWorkload?
     /// Its health isn't to be asked for, not even by what its image says.
     var isUnchecked = false
+}
+
+extension AppliedWorkload {
+    /// - Parameters:
+    ///   - source: the file that it was read from.
+    ///   - folder: in which the program begins.
+    init(_ configuration: WorkloadConfiguration, source: String, folder: String) {
+        var wish = Wish(workload: configuration.workload, configuration: [], source: source, folder: folder)
+        (wish.health, wish.readiness) = (configuration.health, configuration.readiness)
+        (wish.restart, wish.needs) = (configuration.restart, configuration.needs)
+        (wish.place, wish.schedule) = (configuration.place, configuration.schedule)
+        wish.checks = configuration.programs.compactMap { ProgramChecks($0) }
+        wish.keepsLog = configuration.log == nil
+        self.init(wish: wish, configuration: configuration)
+    }
+
+    /// As an order carries it: with the typed config, and with its text for people and for hosts of earlier releases.
+    ///
+    /// - Parameter former: the spec whose running programs take this one over; nil where it needs a start of its own.
+    func spec(continuing former: Wish?) -> Wish {
+        var (wish, configuration) = (wish, configuration)
+        // It is the order's.
+        configuration.place = PlaceSettings()
+        wish.compiled = configuration.encoded()
+        wish.configuration = Array(YAMLText.file(configuration).utf8)
+        wish.statedLaunchVersion = former?.launchVersion ?? launchVersion
+        return wish
+    }
+
+    /// A hash of all that only a new start changes, in its canonical form.
+    private var launchVersion: UInt64 {
+        var fixed = configuration
+        let plain = WorkloadConfiguration(workload: configuration.workload)
+        for key in ConfigurationKey.all where !key.needsStart { key.copy(plain, &fixed) }
+        var launch = Wish(
+            workload: wish.workload, configuration: fixed.encoded(), source: "", folder: wish.folder)
+        (launch.environment, launch.preparation, launch.files) = (
+            wish.environment, wish.preparation, wish.files
+        )
+        return launch.version(turn: wish.schedule.isSet ? 1 : 0)
+    }
 }

@@ -59,40 +59,20 @@ struct Apply: Verb {
         try applied.takeImages(in: paths, pulls: !diff)
         let needs = try AppliedNeeds(applied.workloads, in: paths)
         let workloads = try AppliedPlaces.complete(applied.workloads, on: host)
-        // Before anything runs, so that it belongs to all hosts from the beginning. A first runner moves this user's
-        // node, and so comes before that is waited for.
+        // A first runner moves this user's node, and so comes before that is waited for.
         if guests != 0 { _ = try RunnerClient.started(options.place) }
         let invitation = try guests == 0 ? nil : Apply.invite(guests, options)
-        let placed = try PlacedApply(workloads, options, isTrial: diff, hasGuests: invitation != nil)
-        let steps = try AppliedPlaces.local(placed.rest).map { workload in
-            Step(
-                workload: workload,
-                change: WishChange(
-                    from: Wish.kept(workload.wish.workload, in: paths), to: workload, trustDomain: trustDomain
-                ))
-        }
+        let deployment = try Deployment(
+            workloads, options.place, trustDomain: trustDomain, isTrial: diff, hasGuests: invitation != nil)
         var outcomes = KeptOutcomes()
-        var advice: String?
-        if diff {
-            for step in steps { outcomes.add(step.name, step.change.plan) }
-            try placed.plan(&outcomes)
-        } else {
-            try placed.carryOut(&outcomes)
-            if !steps.isEmpty {
-                let runner = try RunnerClient.started(options.place)
-                // A door begins once its workload has let go of the port.
-                let doors = steps.filter { IdentityPattern.meshOwn.matches($0.name) }
-                let own = steps.filter { !IdentityPattern.meshOwn.matches($0.name) }
-                try PublishingDoor.removeFormer(of: own.map(\.name), but: doors.map(\.name), runner)
-                for part in [own, doors] { try Apply.carryOut(part, runner, options, &outcomes) }
-            }
-            if steps.contains(where: { $0.change == .new }) || !placed.isEmpty { advice = Comeback().advice }
-        }
+        if diff { deployment.plan(&outcomes) } else { try deployment.carryOut(&outcomes) }
+        let advice = !diff && deployment.isNew ? Comeback().advice : nil
         var answer = outcomes.answer(json: options.json)
         answer.warning =
-            Apply.notes(applied) + placed.notes.map { Table.visible($0) + "\n" }.joined()
+            (invitation?.warning ?? "") + Apply.notes(applied)
+            + deployment.notes.map { Table.visible($0) + "\n" }.joined()
             + (needs.notes + (applied.compose?.leftovers(in: paths) ?? [])
-            + HostLimits.notes(on: steps.map(\.workload.configuration))).map { Table.visible($0) + "\n" }
+            + HostLimits.notes(on: workloads.map(\.configuration))).map { Table.visible($0) + "\n" }
             .joined() + answer.warning
             + (advice.map { "note: \($0)\n" } ?? "")
         if let invitation { answer.text += "\n" + invitation.text }
@@ -103,56 +83,6 @@ struct Apply: Verb {
         let port = ["--port", "\(ListeningPort.firstFree)"]
         let words = ["--may-run", "*/*", "--hosts", "\(guests)"] + port + options.place.arguments
         return try Invite.parse(words).answer()
-    }
-
-    private struct Step {
-        let workload: AppliedWorkload
-        let change: WishChange
-        var name: WorkloadName { workload.wish.workload }
-    }
-
-    private static func carryOut(
-        _ steps: [Step], _ runner: RunnerClient, _ options: ReportOptions, _ outcomes: inout KeptOutcomes
-    ) throws {
-        let running = Set(try runner.list().filter { $0.state == .running }.map(\.workload))
-        var started: [WorkloadName: String] = [:]
-        for step in steps {
-            var isRestart = false
-            if case .restart = step.change { isRestart = true }
-            _ = try runner.ask(.keep(step.workload.wish.encoded(), restarts: isRestart))
-            if let outcome = try AppliedTimes.outcome(step.workload.wish, runner) {
-                outcomes.add(step.name, outcome)
-                continue
-            }
-            switch step.change {
-            case _ where step.workload.wish.place.count == .number(0):
-                outcomes.add(step.name, "is to run nowhere")
-            case _ where !running.contains(step.name): started[step.name] = ""
-            case .new, .restart: started[step.name] = "was started anew, and "
-            case .none: outcomes.add(step.name, "runs, and nothing changed")
-            case .kept(let keys): outcomes.add(step.name, "took over \(keys.joined(separator: ", "))")
-            case .live:
-                if let answer = Apply.reload(step.name, runner.paths, options) {
-                    outcomes.add(step.name, answer)
-                } else {
-                    _ = try runner.ask(.restart(step.name))
-                    started[step.name] = "was started anew, and "
-                }
-            }
-        }
-        let names = steps.map(\.name).filter { started[$0] != nil }
-        try KeptWait.untilStarted(names, runner) { outcomes.add($0, $1, prefix: started[$0] ?? "") }
-    }
-
-    /// What its sidecar took over; nil where it doesn't, or none answers.
-    private static func reload(_ name: WorkloadName, _ paths: MeshPaths, _ options: ReportOptions) -> String?
-    {
-        let arguments = ["\(paths.keptFolder(name))/config.yaml"] + options.place.arguments
-        guard let answer = try? Reload.parse(arguments).answer(), answer.exitCode == 0,
-            let line = answer.text.split(separator: "\n").first
-        else { return nil }
-        // `NAMESPACE/NAME (INSTANCE): took over accepts`
-        return line.split(separator: ":", maxSplits: 1).last.map { String($0.drop { $0 == " " }) }
     }
 
     private static func notes(_ applied: AppliedFiles) -> String {

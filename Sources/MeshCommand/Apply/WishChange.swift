@@ -1,6 +1,5 @@
-// What a wish changes of the one before it, and what that takes.
+// What a spec changes of the one before it, and what that takes. Typed configs are compared, never their texts.
 
-import Glibc
 import Primitives
 import SidecarProtocol
 
@@ -19,27 +18,35 @@ enum WishChange: Equatable {
             self = .new
             return
         }
-        let wish = new.wish
-        guard
-            let before = try? ConfigurationCompiler.compile(
-                old.configuration, file: old.source, trustDomain: trustDomain
-            ).configuration
-        else {
+        guard var before = old.readConfiguration(trustDomain: trustDomain) else {
             self = .restart(["its config"])
             return
         }
-        let keys = ConfigurationKey.all.filter { $0.differs(before, new.configuration) }
-        var fixed = keys.filter { $0.change != .live && $0.change != .ofKeeping }.map(\.name)
+        let wish = new.wish
+        var after = new.configuration
+        (before.place, after.place) = (old.place, wish.place)
+        let keys = ConfigurationKey.all.filter { $0.differs(before, after) }
+        var fixed = keys.filter(\.needsStart).map(\.name)
         if old.folder != wish.folder { fixed.append("its folder") }
         if old.ownEnvironment != wish.ownEnvironment { fixed.append("its variables") }
         if wish.images.differs(from: old.images) { fixed.append("its image") }
         if old.preparation != wish.preparation { fixed.append("what comes before its start") }
+        if old.files != wish.files { fixed.append("its files") }
+        if old.schedule.isSet != wish.schedule.isSet { fixed.append("schedule") }
+        var names = keys.map(\.name)
+        if old.patience != wish.patience { names.append("its stop timeout") }
+        if old.health != wish.health, !names.contains("health") { names.append("health") }
         if !fixed.isEmpty {
             self = .restart(fixed)
         } else {
-            let names = keys.map(\.name)
-            self =
-                names.isEmpty ? .none : keys.contains { $0.change == .live } ? .live(names) : .kept(names)
+            self = names.isEmpty ? .none : keys.contains { $0.change == .live } ? .live(names) : .kept(names)
+        }
+    }
+
+    var needsStart: Bool {
+        switch self {
+        case .new, .restart: true
+        case .none, .live, .kept: false
         }
     }
 
@@ -54,13 +61,6 @@ enum WishChange: Equatable {
     }
 }
 
-extension Wish {
-    /// The one that is kept under this name; nil where there is none.
-    static func kept(_ workload: WorkloadName, in paths: MeshPaths) -> Wish? {
-        let path = paths.keptFolder(workload) + "/wish"
-        guard let bytes = try? FileContent.read(path, atMost: Limits.runnerFrameBytesMaximum),
-            case .array(let parts)? = try? CBOR(canonical: bytes), case .bytes(let wish)? = parts.first
-        else { return nil }
-        return try? Wish(canonical: wish)
-    }
+extension ConfigurationKey {
+    var needsStart: Bool { change == .fixed || change == .atNextStart }
 }

@@ -84,7 +84,11 @@ struct Invite: Verb {
                 fix: "connect it to a network, or name one by --address")
         }
         let code = InvitationCode(places: places, bundle: bundle, secret: secret)
-        return answer(code, bundle, patterns, life)
+        var answer = answer(code, bundle, patterns, life)
+        if !patterns.isEmpty {
+            answer.warning += Sharing.afterInvitation(options.place).map { Table.visible($0) + "\n" }.joined()
+        }
+        return answer
     }
 
     private func answer(

@@ -10,8 +10,9 @@ struct Join: Verb {
             Ends once this host is in: names that are served on one host answer on the other. Without a code on the \
             command line, where other users can see it for that moment, it is read from standard input.
 
-            Workloads must have ended. Their configs and names go on, in the other host's trust domain; what they \
-            kept at state.mesh comes along. A local domain that was here is moved aside.
+            Workloads of mesh apply end first, and start again afterwards unless the domain has their names; others \
+            must have ended. Their configs and names go on, in the other host's trust domain; what they kept at \
+            state.mesh comes along. A local domain that was here is moved aside.
 
             Exit codes: 0 joined; 1 not so, and nothing has changed here, or joined and not connected yet.
             """)
@@ -37,12 +38,21 @@ struct Join: Verb {
 
     func answer() throws -> Answer {
         let code = try TypedCode.read(words)
-        let paths = options.place.paths
-        let current = try TrustFiles(paths)
-        // What mesh itself runs for this domain ends with it, and begins anew in the next.
-        defer { DomainPart.takeAgain(options.place) }
+        let current = try TrustFiles(options.place.paths)
+        // mesh's own workloads for this domain end with it, and begin anew in the next.
         if leave || !code.isOfSameDomain(current) { try DomainPart.leave(options.place) }
-        try refuse(code, current, paths)
+        var work = try JoiningWork(options.place)
+        let answer = Result { try join(code, current, &work) }
+        DomainPart.takeAgain(options.place)
+        StandardError.write(work.resume())
+        return try answer.get()
+    }
+
+    private func join(_ code: InvitationCode, _ current: TrustFiles?, _ work: inout JoiningWork) throws
+        -> Answer
+    {
+        let paths = options.place.paths
+        try refuse(code, current, but: work.managed, paths)
         let listening = try ListeningPort(paths, wished: port)
 
         try KeyFiles.makeFolder(paths.state)
@@ -67,6 +77,7 @@ struct Join: Verb {
             throw Complaint("what \(inviter) has signed can't be used: \(objection)", fix: "make a new code")
         }
 
+        try work.stop()
         var kept = KeptStates(paths)
         try kept.export()
         DomainChange.endNode(paths)
@@ -86,7 +97,7 @@ struct Join: Verb {
 
     /// What can be said before anything is dialled.
     private func refuse(
-        _ code: InvitationCode, _ current: TrustFiles?, _ paths: MeshPaths
+        _ code: InvitationCode, _ current: TrustFiles?, but managed: [WorkloadName], _ paths: MeshPaths
     ) throws(Complaint) {
         guard let current else { return }
         let domain = current.bundle.trustDomain
@@ -103,7 +114,9 @@ struct Join: Verb {
                 "this host is in \(domain) with other hosts, and the code is of another domain",
                 fix: "use a code of that domain, or leave it: mesh join --leave")
         }
-        let running = try Instance.all(in: paths).map(\.workload)
+        let running = try Instance.all(in: paths).map(\.workload).filter {
+            !managed.map(\.description).contains($0)
+        }
         guard running.isEmpty else {
             throw Complaint(
                 "\(running.joined(separator: ", ")) \(running.count == 1 ? "runs" : "run") here, under"

@@ -21,7 +21,7 @@ struct DomainImages {
 
     /// Nil where this host is in no domain of several, or no other one is up.
     init?(_ digest: String, _ paths: MeshPaths) {
-        guard ImageName.isDigest(digest), FileStatus(paths.keptFolder + "/mesh/hosts/wish") != nil,
+        guard ImageName.isDigest(digest),
             let runner = try? RunnerClient(paths), case .hosts(let known)? = try? runner.ask(.hosts)
         else { return nil }
         let own = ImageHost.ownName(paths)

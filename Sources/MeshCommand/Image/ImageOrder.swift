@@ -1,7 +1,6 @@
 // Which image of a name is meant: the one that was here when its file was applied, by its digest.
 
 import Glibc
-import Placement
 import SidecarProtocol
 
 extension Wish {
@@ -70,17 +69,7 @@ extension ImageStore {
 extension DomainImages {
     /// The digest of an image by which the domain's hosts run it; nil where they run none of that name.
     static func ordered(_ name: ImageName, _ paths: MeshPaths) -> String? {
-        guard FileStatus(paths.keptFolder + "/mesh/hosts/wish") != nil, let runner = try? RunnerClient(paths),
-            let hosts = try? DomainHosts(runner), let all = try? hosts.all()
-        else { return nil }
-        for workload in Set(all.flatMap { $0.sheet.claims.keys.map(\.workload) }) {
-            guard let order = try? hosts.order(of: workload), case .run(let wish, _, _) = order.subject,
-                let digest = wish.images[name],
-                let compiled = try? ConfigurationCompiler.compile(wish.configuration, file: wish.source),
-                compiled.configuration.images.contains(where: { (try? ImageName(parsing: $0.name)) == name })
-            else { continue }
-            return digest
-        }
-        return nil
+        StoredOrders.specs(in: paths).sorted { $0.key < $1.key }.lazy.compactMap { $0.value.images[name] }
+            .first
     }
 }

@@ -20,16 +20,17 @@ struct Ps: Verb {
         }
         if wide, let hosts = try DomainHosts(runner) {
             try hosts.waitUntilHeard()
-            let list = WideList(hosts: try hosts.all(), waiting: try WaitingWork.all(hosts))
+            let stopped = try hosts.placed().works.filter { !$0.isWanted }.map(\.workload)
+            let list = WideList(
+                hosts: try hosts.all(), waiting: try WaitingWork.all(hosts),
+                stopped: stopped.filter { !IdentityPattern.meshOwn.matches($0) })
             return Answer(
                 text: options.json ? "\(list.json)\n" : list.text, exitCode: list.waiting.isEmpty ? 0 : 1)
         }
         let hosts = (try? DomainHosts(runner)) ?? nil
         let waiting = hosts.flatMap { try? WaitingWork.all($0) } ?? []
-        // What mesh itself runs is shown where something is the matter with it.
-        let kept = try runner.list().filter {
-            !IdentityPattern.meshOwn.matches($0.workload) || $0.state == .waiting
-        }
+        let list = try WorkloadList([DomainHosts(own: runner)] + [hosts].compactMap { $0 })
+        let kept = list.rows
         let exitCode: Int32 =
             !waiting.isEmpty || kept.contains { $0.state == .waiting || $0.health?.state == .unhealthy }
             ? 1 : 0
@@ -38,9 +39,10 @@ struct Ps: Verb {
             programs[workload.slot] = Instance.programs(ofLauncher: workload.process, in: runner.paths)
         }
         guard !options.json else {
-            let list = kept.map { Ps.json($0, programs[$0.slot] ?? []) }
+            let members = kept.map { Ps.json($0, waits: list.waits[$0.slot], programs[$0.slot] ?? []) }
             return Answer(
-                text: "\(JSON.object(["workloads": .list(list), "waiting": .list(waiting.map(\.json))]))\n",
+                text:
+                    "\(JSON.object(["workloads": .list(members), "waiting": .list(waiting.map(\.json))]))\n",
                 exitCode: exitCode)
         }
         var table = Table(["WORKLOAD", "STATE", ">FOR", ">RESTARTS", "LAST END", "FILE"])
@@ -52,7 +54,7 @@ struct Ps: Verb {
                 ])
                 continue
             }
-            let isNext = workload.state == .waiting && workload.wait == nil
+            let isNext = workload.state == .waiting && list.waits[workload.slot] == nil
             table.add([
                 workload.slot.description,
                 isNext
@@ -65,7 +67,9 @@ struct Ps: Verb {
             for program in programs[workload.slot] ?? [] { table.add(Ps.row(program)) }
         }
         let scales = kept.filter { !$0.scale.isEmpty }.map { "\($0.workload): \($0.scale)" }
-        let troubles = (scales + kept.compactMap(Ps.trouble)).map { Table.visible($0) + "\n" }
+        let troubles = (scales + kept.compactMap { Ps.trouble($0, waits: list.waits[$0.slot]) }).map {
+            Table.visible($0) + "\n"
+        }
         return Answer(
             text: table.text + troubles.joined() + waiting.map(\.text).joined(), exitCode: exitCode)
     }
@@ -91,13 +95,13 @@ struct Ps: Verb {
     }
 
     /// What is the matter with a workload, for a line below the table; nil where nothing is.
-    private static func trouble(_ kept: KeptWorkload) -> String? {
-        if let wait = kept.wait { return "\(kept.workload) waits \(wait.text)" }
+    private static func trouble(_ kept: KeptWorkload, waits: String?) -> String? {
+        if let waits { return "\(kept.slot) waits \(waits)" }
         guard let health = kept.health, !health.reason.isEmpty else { return nil }
         return "\(kept.workload) is \(health.state): \(health.reason)"
     }
 
-    private static func json(_ kept: KeptWorkload, _ programs: [ProgramStanding]) -> JSON {
+    private static func json(_ kept: KeptWorkload, waits: String?, _ programs: [ProgramStanding]) -> JSON {
         .object([
             "workload": .text(kept.workload.description), "instance": .number(Int(kept.number) + 1),
             "state": .text(kept.state.rawValue),
@@ -119,7 +123,7 @@ struct Ps: Verb {
                 }),
             "ready": .bool(kept.state == .running && !kept.isUnready),
             "next_run": kept.nextRun.map { .text($0.rfc3339) } ?? .null,
-            "waits": kept.wait.map { .text($0.text) } ?? .null,
+            "waits": waits.map { .text($0) } ?? .null,
             "scale": kept.scale.isEmpty ? .null : .text(kept.scale),
             "last_end": kept.lastEnd.isEmpty ? .null : .text(kept.lastEnd), "file": .text(kept.source),
         ])

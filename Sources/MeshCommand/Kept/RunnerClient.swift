@@ -21,12 +21,27 @@ final class RunnerClient {
 
     /// The runner, started if need be.
     static func started(_ place: PlaceOptions) throws(Complaint) -> RunnerClient {
-        if let client = try RunnerClient(place.paths) { return client }
+        if let client = try current(place.paths) { return client }
         let hadNode = try NodeQuestion(place.paths) != nil
         let client = try begun(place)
         // A first runner ends the login session's node, for which other hosts may be waiting.
         if hadNode, try NodeQuestion(place.paths) == nil { _ = try RunningNode(place) }
         return client
+    }
+
+    /// Nil where no runner runs. One of an earlier release is ended first; its programs go on, and the next one finds them.
+    private static func current(_ paths: MeshPaths) throws(Complaint) -> RunnerClient? {
+        guard let client = try RunnerClient(paths) else { return nil }
+        let process = client.connection.peer
+        client.connection.send(RunnerRequest.own(.orderAfter("~")).encoded())
+        // It hangs up at a request that it doesn't know.
+        guard client.connection.receive(within: 30) == .end else { return client }
+        guard let process, let again = try RunnerClient(paths), (try? again.list()) != nil else { return nil }
+        kill(process, SIGTERM)
+        for _ in 0..<1_000 where FileStatus(paths.runnerSocket) != nil && kill(process, 0) == 0 {
+            usleep(10_000)
+        }
+        return nil
     }
 
     private static func begun(_ place: PlaceOptions) throws(Complaint) -> RunnerClient {
@@ -48,8 +63,9 @@ final class RunnerClient {
 
     /// The runner where something is kept, if only on the disk; nil where nothing is.
     static func ofKept(_ place: PlaceOptions) throws(Complaint) -> RunnerClient? {
-        if let client = try RunnerClient(place.paths) { return client }
-        return entries(of: place.paths.keptFolder).isEmpty ? nil : try started(place)
+        if let client = try current(place.paths) { return client }
+        let folders = [place.paths.keptFolder, place.paths.ordersFolder(.host)]
+        return folders.allSatisfy { entries(of: $0).isEmpty } ? nil : try started(place)
     }
 
     func ask(_ request: RunnerRequest) throws(Complaint) -> RunnerAnswer {
@@ -61,9 +77,14 @@ final class RunnerClient {
                 "mesh-runner at \(paths.runnerSocket) doesn't answer",
                 fix: "try again, or see \(paths.runnerLog)")
         }
-        guard case .refused(let why) = answer else { return answer }
-        let parts = why.split(separator: ";", maxSplits: 1).map { $0.drop { $0 == " " } }
-        throw Complaint(String(parts[0]), fix: parts.count > 1 ? String(parts[1]) : "see \(paths.runnerLog)")
+        guard case .refused(let why, let fix) = answer else { return answer }
+        throw Complaint(why, fix: fix.isEmpty ? "see \(paths.runnerLog)" : fix)
+    }
+
+    /// Whether this host decides together with others.
+    func takesPart() throws(Complaint) -> Bool {
+        guard case .order(let order) = try ask(.own(.order(.domainStore))) else { return false }
+        return order != nil
     }
 
     func list() throws(Complaint) -> [KeptWorkload] {

@@ -13,10 +13,7 @@ enum AppliedPlaces {
         return try workloads.map { applied in
             var workload = applied
             let configuration = workload.configuration
-            workload.wish.place = configuration.place
-            workload.wish.readiness = configuration.readiness
-            workload.wish.checks = configuration.programs.compactMap { ProgramChecks($0) }
-            workload.wish.schedule = try AppliedTimes.schedule(of: configuration, in: workload.wish.source)
+            try AppliedTimes.refuseUnknownZone(of: configuration, in: workload.wish.source)
             // Its state is where it runs, and one that begins elsewhere would have yet to hear of it.
             if configuration.hasState { workload.wish.place.endsFirst = true }
             if let host {
@@ -36,28 +33,25 @@ enum AppliedPlaces {
         }
     }
 
-    /// For this host alone: several instances can't have one port, and so get a door in common.
-    static func local(_ workloads: [AppliedWorkload]) throws -> [AppliedWorkload] {
-        try workloads.flatMap { workload in
-            let isSeveral = workload.wish.place.range.map { $0.most > 1 } ?? false
-            if case .number(2...) = workload.wish.place.count { return try PublishingDoor.split(workload) }
-            return isSeveral ? try PublishingDoor.split(workload) : [workload]
-        }
+    /// The workloads that orders of a scope name for it: itself, and the one that opens its published ports.
+    static func parts(of workload: AppliedWorkload, in scope: OrderScope, _ paths: MeshPaths) throws
+        -> [AppliedWorkload]
+    {
+        guard scope == .host else { return try PublishingDoor.split(carrying(workload, paths)) }
+        // Several instances can't have one port.
+        if case .number(2...) = workload.wish.place.count { return try PublishingDoor.split(workload) }
+        return workload.wish.place.range?.most ?? 1 > 1 ? try PublishingDoor.split(workload) : [workload]
     }
 
     /// What another host lacks comes along, where it is small; of the rest it is said that it has to be there.
-    static func carrying(_ applied: AppliedWorkload, _ paths: MeshPaths) -> AppliedWorkload {
+    private static func carrying(_ applied: AppliedWorkload, _ paths: MeshPaths) -> AppliedWorkload {
         var workload = applied
         guard !workload.configuration.images.isEmpty else { return workload }
         workload.wish.orderImages()
         var room = carriedBytesMaximum
-        let former = workload.configuration
         carry(&workload.configuration.image.volumes, of: &workload.wish, paths, &room)
         for index in workload.configuration.programs.indices {
             carry(&workload.configuration.programs[index].image.volumes, of: &workload.wish, paths, &room)
-        }
-        if workload.configuration != former {
-            workload.wish.configuration = Array(YAMLText.file(workload.configuration).utf8)
         }
         // Only relative paths are seen from there.
         if !workload.configuration.images.flatMap(\.volumes).contains(where: { volume in

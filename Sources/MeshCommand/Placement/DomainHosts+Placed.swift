@@ -6,26 +6,13 @@ import SidecarProtocol
 
 extension DomainHosts {
     func placed() throws(Complaint) -> PlacedList {
-        // On a connection of its own, since a runner of an earlier release ends that at a question that it doesn't know.
-        if let other = try RunnerClient(runner.paths), case .placed(let list)? = try? other.ask(.placed) {
-            return list
-        }
-        var list = PlacedList()
-        let hosts = try all()
-        list.isHeard = !hosts.isEmpty
-        for name in Set(hosts.flatMap { $0.sheet.claims.keys.map(\.workload) }).sorted() {
-            guard case .run(let wish, let isStopped, _)? = try order(of: name)?.subject else { continue }
-            var work = PlacedList.Work(name)
-            (work.source, work.home, work.volumes) = (wish.source, wish.place.home, wish.volumes)
-            work.isWanted = !isStopped && wish.place.count != .number(0)
-            list.works.append(work)
-        }
+        guard case .placed(let list) = try ask(.placed) else { return PlacedList() }
         return list
     }
 
     /// Whether this host's operator's key is for that name.
     func mayOperate(_ name: WorkloadName) -> Bool {
-        key?.certificate.contents.names.contains { $0.matches(name) } ?? false
+        key?.certificate.contents.names.contains { $0.matches(name) } ?? (scope == .host)
     }
 
     /// Copies of a workload's volumes, on hosts that are gone, too.

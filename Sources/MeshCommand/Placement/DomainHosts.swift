@@ -1,4 +1,4 @@
-// The hosts of a domain, as this one's runner knows them, and orders for them.
+// The hosts of a domain, as this one's runner knows them, and orders for them. A host alone is a domain of one.
 
 import Glibc
 import Placement
@@ -11,26 +11,26 @@ struct DomainHosts {
         let isAlive: Bool
     }
 
-    enum Outcome {
-        case runs(on: [String])
-        case failed(String)
-    }
-
     let runner: RunnerClient
+    let scope: OrderScope
+    /// Nil where this host has none; its own orders need none.
     let key: OperatorKey?
 
-    /// Nil where this host decides for itself alone.
+    /// This host alone, with the orders that are for no other.
+    init(own runner: RunnerClient) { (self.runner, scope, key) = (runner, .host, nil) }
+
+    /// Nil where this host takes no part in a domain.
     ///
     /// - Parameters:
     ///   - begins: whether a host that could take part does so from now on.
     ///   - hasGuests: whether others were just invited.
     init?(_ runner: RunnerClient, begins: Bool = false, hasGuests: Bool = false) throws {
         let paths = runner.paths
-        let isPart = FileStatus(paths.keptFolder + "/mesh/hosts/wish") != nil
+        let isPart = try runner.takesPart()
         guard isPart || begins && (hasGuests || DomainHosts.couldTakePart(paths)) else { return nil }
         if !isPart { _ = try runner.ask(.takePart) }
         if begins { ImageHost.begin(runner) }
-        self.runner = runner
+        (self.runner, scope) = (runner, .domain)
         key = try OperatorKey.own(paths)
     }
 
@@ -43,58 +43,65 @@ struct DomainHosts {
         return names.contains(.meshOwn) && names.count > 1
     }
 
+    func ask(_ request: RunnerRequest) throws(Complaint) -> RunnerAnswer {
+        try runner.ask(scope == .host ? .own(request) : request)
+    }
+
     func all() throws(Complaint) -> [Host] {
-        guard case .hosts(let hosts) = try runner.ask(.hosts) else { return [] }
+        guard case .hosts(let hosts) = try ask(.hosts) else { return [] }
         return hosts.compactMap { host in
             (try? HostSheet(canonical: host.sheet)).map { Host(sheet: $0, isAlive: host.isAlive) }
         }
     }
 
-    func opinions(of name: WorkloadName) throws(Complaint) -> [HostOpinion] {
-        guard case .opinions(let opinions) = try runner.ask(.opinions(name)) else { return [] }
-        return opinions
+    /// A placer that knows what this host's does, for questions.
+    func view() throws(Complaint) -> HostPlacer {
+        HostPlacer(viewing: try placed(), try all().map { ($0.sheet, $0.isAlive) })
     }
 
     // MARK: Orders
 
     /// The order that holds about a workload; nil where none does.
     func order(of name: WorkloadName, former: Bool = false) throws(Complaint) -> PlacementOrder? {
-        guard case .order(let bytes?) = try runner.ask(former ? .formerOrder(name) : .order(name)),
-            let bundle = try TrustFiles(runner.paths)?.bundle
-        else { return nil }
+        guard case .order(let bytes?) = try ask(former ? .formerOrder(name) : .order(name)) else {
+            return nil
+        }
+        guard scope == .domain else { return try? PlacementOrder(unsigned: bytes) }
+        guard let bundle = try TrustFiles(runner.paths)?.bundle else { return nil }
         return try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
     }
 
     func send(_ subject: PlacementOrder.Subject) throws(Complaint) {
+        let order = PlacementOrder(domain: nil, issuedAt: KeyFiles.exactNow(), subject: subject)
+        guard scope == .domain else {
+            _ = try ask(.place(order.unsigned()))
+            return
+        }
         guard let key else {
             throw Complaint(
                 "this host has no operator's key, by which others would follow it",
                 fix: OperatingHosts.advice(runner.paths, or: "mesh trust operator-key"))
         }
-        _ = try runner.ask(.place(key.order(subject)))
+        // An order follows the last one, whatever the clocks of the two hosts say.
+        let last = StoredOrders.order(order.key, scope, in: runner.paths)?.issuedAt
+        let later = last.flatMap { $0 >= order.issuedAt ? key.order(subject, after: $0) : nil }
+        _ = try ask(.place(later ?? key.order(subject)))
     }
 
-    /// A placed workload by the name that somebody types; nil where there is none.
+    /// A workload by the name that somebody types; nil where there is none.
     func workload(called text: String) throws(Complaint) -> WorkloadName? {
-        let parts = text.split(separator: "/").map(String.init)
-        let whole = parts.count == 2 ? parts : ["default", text]
-        if let name = try? WorkloadName(namespace: whole[0], name: whole[1]),
-            let order = try order(of: name), case .run = order.subject
-        {
-            return name
+        let names = try placed().works.map(\.workload)
+        if let exact = names.first(where: { [text, "default/\(text)"].contains($0.description) }) {
+            return exact
         }
-        guard parts.count == 1 else { return nil }
-        let claimed = try all().flatMap { $0.sheet.claims.keys.map(\.workload) }
-        let names = Set((claimed + (try placed()).works.map(\.workload)).filter { $0.name == text })
-        return names.count == 1 ? names.first : nil
+        let found = names.filter { $0.name == text }
+        return found.count == 1 ? found.first : nil
     }
-
-    // MARK: Waiting
 
     /// Until this host knows what the others say: a moment after it has begun to take part.
     func waitUntilHeard() throws(Complaint) {
         for _ in 0..<1_000 {
-            if case .hosts(let hosts) = try runner.ask(.hosts), !hosts.isEmpty { return }
+            if case .hosts(let hosts) = try ask(.hosts), !hosts.isEmpty { return }
             usleep(10_000)
         }
         throw Complaint(
@@ -102,64 +109,17 @@ struct DomainHosts {
             fix: "see mesh logs hosts, and mesh ps --wide")
     }
 
-    /// Where all instances run, once they do.
-    ///
-    /// - Parameter isChange: former ones go on until the new version has shown that it works.
-    func waitUntilPlaced(
-        _ name: WorkloadName, _ place: PlaceSettings, isChange: Bool = false
-    ) throws(Complaint) -> Outcome {
-        let begin = monotonicMilliseconds()
-        var told = false
-        var order = try order(of: name)
-        var round = 0
-        while true {
-            round += 1
-            // Somebody else may have changed it meanwhile.
-            if round % 50 == 0 { order = try self.order(of: name) }
-            // Those that are to hand it over don't count.
-            let hosts = try all().filter { host in
-                host.isAlive && host.sheet.duty != .drained && place.conditions.allSatisfy(host.sheet.meets)
-            }
-            let claims = hosts.flatMap { host in
-                host.sheet.claims.filter { $0.key.workload == name && $0.value.standing != .ending }.map {
-                    (host: host.sheet.host, claim: $0.value)
-                }
-            }
-            let ready = claims.filter { known in
-                known.claim.version == order?.version && [.ready, .completed].contains(known.claim.standing)
-            }
-            let wanted: Int =
-                if case .number(let number) = place.count { Int(number) } else { max(1, claims.count) }
-            if ready.count >= wanted,
-                !isChange || ready.isEmpty || ready.contains(where: { !$0.claim.isOnTrial })
-            {
-                return .runs(on: Set(ready.map(\.host)).sorted())
-            }
-            let span = monotonicMilliseconds() - begin
-            if span > 1_500, let reasons = try hopelessness(of: name, isClaimed: claims.count >= wanted) {
-                let former = claims.count {
-                    $0.claim.version != order?.version && $0.claim.standing != .starting
-                }
-                let rest = former == 0 ? "" : " by the new version, and \(former) as before"
-                return .failed("\(ready.count) of \(wanted) instances run\(rest): \(reasons)")
-            }
-            if span > 3_000, !told {
-                told = true
-                StandardError.write("mesh: \(name) is being started\n")
-            }
-            usleep(10_000)
-        }
+    /// This host's runner's, where it runs and takes part; nothing is started for it.
+    static func running(_ paths: MeshPaths) -> DomainHosts? {
+        guard let runner = try? RunnerClient(paths) else { return nil }
+        return try? DomainHosts(runner)
     }
 
-    /// Why no host will run it as things are; nil where one may.
-    private func hopelessness(of name: WorkloadName, isClaimed: Bool) throws(Complaint) -> String? {
-        let opinions = try opinions(of: name)
-        func has(_ text: String) -> Bool { opinions.contains { $0.says.contains(text) } }
-        let isTried = opinions.contains { $0.says.hasPrefix("starts") }
-        let isHopeless =
-            isClaimed
-            ? has("it fails here") || has("it failed here") && !isTried
-            : !isTried && !opinions.contains { $0.says.hasPrefix("could") }
-        return isHopeless ? opinions.map { "\($0.host) \($0.says)" }.joined(separator: "; ") : nil
+    /// The domain's, or this host alone where it is in none.
+    static func needed(_ place: PlaceOptions) throws -> DomainHosts {
+        let runner = try RunnerClient.started(place)
+        let hosts = try DomainHosts(runner, begins: true) ?? DomainHosts(own: runner)
+        try hosts.waitUntilHeard()
+        return hosts
     }
 }

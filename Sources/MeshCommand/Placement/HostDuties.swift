@@ -79,38 +79,49 @@ struct Drain: Verb {
         var told: Set<String> = []
         while true {
             let left = try HostDuty.left(on: host, hosts)
-            if left.isEmpty { return answer }
-            let waits = try left.flatMap { (name) throws(Complaint) in
-                try HostDuty.waits(of: name, on: host, hosts)
+            if left.isEmpty { return try withOwnWork(answer, hosts) }
+            let view = try hosts.view()
+            func waits(_ name: WorkloadName) -> [BudgetWait] {
+                view.answers(to: name).filter { $0.host == host }.flatMap(\.waits)
             }
-            for wait in waits where monotonicMilliseconds() - begin > 2_000 && told.insert(wait).inserted {
+            for wait in left.flatMap(waits).map(\.wording)
+            where monotonicMilliseconds() - begin > 2_000 && told.insert(wait).inserted {
                 StandardError.write("mesh: \(Table.visible(wait))\n")
             }
-            let stuck = try left.filter { name in
-                let isKept = try HostDuty.waits(of: name, on: host, hosts).contains {
-                    $0.hasSuffix("none can go")
-                }
-                return try isKept
-                    || !hosts.opinions(of: name).contains { opinion in
-                        opinion.host != host
-                            && ["could", "starts", "runs"].contains { opinion.says.hasPrefix($0) }
-                    }
+            let stuck = left.filter { name in
+                waits(name).contains(where: \.isForGood)
+                    || !view.answers(to: name).contains { $0.host != host && $0.isWilling }
             }
-            guard stuck.count == left.count, monotonicMilliseconds() - begin > 5_000 else {
+            guard stuck.count == left.count, hosts.scope == .host || monotonicMilliseconds() - begin > 5_000
+            else {
                 usleep(20_000)
                 continue
             }
-            let reasons = try stuck.map { name in
+            let reasons = stuck.map { name in
                 let says =
-                    try HostDuty.waits(of: name, on: host, hosts)
-                    + hosts.opinions(of: name).filter { $0.host != host }.map { "\($0.host) \($0.says)" }
-                return Table.visible("\(name) stays on \(host): \(says.joined(separator: "; "))") + "\n"
+                    waits(name).map(\.wording)
+                    + view.answers(to: name).filter { $0.host != host }.map { "\($0.host) \($0.wording)" }
+                let why = says.isEmpty ? "there is no other host" : says.joined(separator: "; ")
+                return Table.visible("\(name) stays on \(host): \(why)") + "\n"
             }
             let advice =
                 try HostDuty.isAlive(host, hosts)
                 ? "" : Table.visible("If \(host) is off for good: mesh drain \(host) --off") + "\n"
-            return Answer(text: answer.text, exitCode: 1, warning: reasons.joined() + advice)
+            return try withOwnWork(
+                Answer(text: answer.text, exitCode: 1, warning: reasons.joined() + advice), hosts)
         }
+    }
+
+    /// No other host takes the workloads that this one runs by orders of its own.
+    private func withOwnWork(_ answer: Answer, _ hosts: DomainHosts) throws -> Answer {
+        let own = try hosts.all().first { $0.sheet.host == host && $0.isAlive }?.sheet.details.own ?? []
+        var answer = answer
+        for name in own.sorted() {
+            answer.exitCode = 1
+            answer.warning +=
+                Table.visible("\(name) stays on \(host), which keeps it for itself alone") + "\n"
+        }
+        return answer
     }
 
     /// By the operator's word nothing runs there any more, whatever it said last.
@@ -185,15 +196,6 @@ struct Label: Verb {
 }
 
 enum HostDuty {
-    /// For what its instances wait there before they go.
-    static func waits(of name: WorkloadName, on host: String, _ hosts: DomainHosts) throws(Complaint)
-        -> [String]
-    {
-        try hosts.opinions(of: name).filter { $0.host == host }
-            .flatMap { $0.says.split(separator: ";") }.filter { $0.contains(" waits there: ") }
-            .map { String($0.drop { $0 == " " }) }
-    }
-
     static func sheet(of name: String, _ hosts: DomainHosts) throws -> HostSheet {
         let all = try hosts.all()
         guard let host = all.first(where: { $0.sheet.host == name }) else {
@@ -229,7 +231,9 @@ enum HostDuty {
     /// What runs there; of a host that doesn't answer, what runs nowhere else.
     static func left(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
         let claims = try claims(of: host, hosts)
-        guard try !isAlive(host, hosts) else { return claims }
+        guard try !isAlive(host, hosts) else {
+            return claims.filter { hosts.scope == .domain || !IdentityPattern.meshOwn.matches($0) }
+        }
         let elsewhere = Set(
             try hosts.all().filter(\.isAlive).flatMap { $0.sheet.claims.keys.map(\.workload) })
         return claims.filter { !elsewhere.contains($0) && !IdentityPattern.meshOwn.matches($0) }

@@ -45,7 +45,7 @@ struct OwnedNames {
         try? hosts.waitUntilHeard()
         let names = OwnedNames(
             hosts: hosts, list: try hosts.placed(), known: try hosts.all(),
-            own: Set(try runner.list().filter { !$0.isPlaced }.map(\.workload)))
+            own: Set(try DomainHosts(own: runner).placed().works.map(\.workload)))
         let taken = names.list.works.filter { work in wishes.contains { $0.workload == work.workload } }
         guard taken.isEmpty else { throw names.refusal(of: taken) }
         // What runs here already isn't begun by this.
@@ -56,6 +56,18 @@ struct OwnedNames {
                     + " run twice, and nothing was changed",
                 fix: "apply it again once more of them answer (mesh ps --wide), or apply it there")
         }
+    }
+
+    /// The names that the domain has, for a host that has just joined it; nil where that can't be known yet.
+    static func ofDomain(_ runner: RunnerClient) throws -> Set<WorkloadName>? {
+        guard let hosts = try DomainHosts(runner) else { return [] }
+        try hosts.waitUntilHeard()
+        guard try OwnedNames(hosts: hosts, list: PlacedList(), known: [], own: []).knowsDomain() else {
+            return nil
+        }
+        // A status may come ahead of the orders.
+        let claimed = try hosts.all().flatMap { $0.sheet.claims.keys.map(\.workload) }
+        return Set(try hosts.placed().works.map(\.workload) + claimed)
     }
 
     /// Refuses what works on a volume whose data is on another host, for `mesh run`.

@@ -4,7 +4,7 @@ import SidecarProtocol
 
 struct PlacedReasons {
     private let name: WorkloadName
-    private let opinions: [HostOpinion]
+    private let opinions: [DomainHosts.Opinion]
     private let waiting: [WaitingWork]
 
     /// Nil where the hosts of the domain have no such workload.

@@ -48,29 +48,6 @@ struct PublishingDoor {
                 inner.configuration.serves.append(target)
             }
         }
-        inner.wish.configuration = Array(YAMLText.file(inner.configuration).utf8)
-        var wish = Wish(
-            workload: door.workload, configuration: Array(YAMLText.file(door).utf8),
-            source: workload.wish.source, folder: "/")
-        wish.place = door.place
-        wish.keepsLog = true
-        return [inner, AppliedWorkload(wish: wish, configuration: door)]
+        return [inner, AppliedWorkload(door, source: workload.wish.source, folder: "/")]
     }
-
-    /// Doors that this host keeps for these workloads stand behind them.
-    static func with(_ names: [WorkloadName], _ runner: RunnerClient) throws(Complaint) -> [WorkloadName] {
-        let kept = Set(try runner.list().filter { !$0.isPlaced }.map(\.workload))
-        return names + names.map(\.door).filter(kept.contains)
-    }
-
-    /// Ends those that nothing goes through any more, before their ports are another's.
-    static func removeFormer(of workloads: [WorkloadName], but kept: [WorkloadName], _ runner: RunnerClient)
-        throws
-    {
-        let former = try with(workloads, runner).filter { !workloads.contains($0) && !kept.contains($0) }
-        for name in former { _ = try runner.ask(.forget(name)) }
-        try KeptWait.untilEnded(former, runner)
-    }
-
-    static func doorName(of name: WorkloadName) throws -> WorkloadName { name.door }
 }

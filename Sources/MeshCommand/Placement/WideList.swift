@@ -7,6 +7,7 @@ struct WideList {
     let hosts: [DomainHosts.Host]
     /// What no host runs that answers.
     let waiting: [WaitingWork]
+    let stopped: [WorkloadName]
 
     var text: String {
         var workloads = Table(["WORKLOAD", "HOST", "STATE"])
@@ -16,6 +17,7 @@ struct WideList {
         for work in unclaimed {
             workloads.add([work.workload.description, work.home.isEmpty ? "-" : work.home, "waits"])
         }
+        for name in stopped { workloads.add([name.description, "-", "stopped"]) }
         var machines = Table(["HOST", "STATE", ">RUNS", ">MEMORY", ">PROCESSORS", "LABELS"])
         for host in hosts {
             let sheet = host.sheet
@@ -30,7 +32,8 @@ struct WideList {
         let scales = counts.map { name, count in
             Table.visible("\(name): \(count.number) instances: \(count.reason)") + "\n"
         }
-        return (claims.isEmpty && waiting.isEmpty ? "" : workloads.text + "\n") + machines.text
+        return (claims.isEmpty && waiting.isEmpty && stopped.isEmpty ? "" : workloads.text + "\n")
+            + machines.text
             + (scales.isEmpty ? "" : "\n" + scales.joined())
             + (waiting.isEmpty ? "" : "\n" + waiting.map(\.text).joined())
     }
@@ -72,6 +75,7 @@ struct WideList {
                     ])
                 }),
             "waiting": .list(waiting.map(\.json)),
+            "stopped": .list(stopped.map { .text($0.description) }),
             "scales": .list(
                 counts.map { name, count in
                     .object([

@@ -80,14 +80,15 @@ struct Run: ParsableCommand {
                 "no compose file here has a service \"\(service)\", and nothing is kept",
                 fix: "name the file by -f", exitCode: Exec.ownFailure)
         }
-        let name = try KeptNames.workloads([service], among: try runner.list())[0]
-        guard let wish = Wish.kept(name, in: runner.paths) else {
+        let name = try KeptNames.workloads(
+            [service], among: StoredOrders.specs(in: runner.paths).mapValues(\.source))[0]
+        guard let wish = StoredOrders.spec(of: name, in: runner.paths),
+            let configuration = wish.readConfiguration()
+        else {
             throw Complaint(
                 "what is kept of \(name) can't be read", fix: "apply its file again",
                 exitCode: Exec.ownFailure)
         }
-        let configuration = try ConfigurationCompiler.compile(wish.configuration, file: wish.source)
-            .configuration
         return (configuration, wish.folder)
     }
 

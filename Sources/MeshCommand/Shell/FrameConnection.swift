@@ -1,5 +1,6 @@
 // A unix socket that carries frames: 4 bytes of length, big-endian, then the frame's bytes.
 
+import CLinuxShims
 import Glibc
 
 struct FrameConnection: ~Copyable {
@@ -31,6 +32,12 @@ struct FrameConnection: ~Copyable {
     }
 
     deinit { close(descriptor) }
+
+    /// The process that listens at the other end.
+    var peer: pid_t? {
+        var (process, user): (pid_t, uid_t) = (0, 0)
+        return mesh_peer_credentials(descriptor, &process, &user) == 0 && process > 1 ? process : nil
+    }
 
     /// Sends a frame; an other end that has gone meanwhile shows in the reading that follows.
     func send(_ body: [UInt8]) {

@@ -30,19 +30,39 @@ struct InstanceSearch {
         return nil
     }
 
+    /// Of a file in its instance's folder.
+    mutating func path(_ name: String, of process: pid_t) -> String? {
+        guard let orders = orders(of: process), let end = orders.lastIndex(of: "/") else { return nil }
+        return orders[...end] + name
+    }
+
+    /// The config that its sidecar runs by.
+    mutating func configuration(of process: pid_t) -> WorkloadConfiguration? {
+        path(MeshPaths.configurationName, of: process)
+            .flatMap { OwnFile.read($0, atMost: Limits.configurationBytesMaximum) }
+            .flatMap { try? WorkloadConfiguration(canonical: $0) }
+    }
+
+    /// Sends a request to the sidecar of a launch.
+    ///
+    /// - Returns: the socket on which the answer comes; nil where no sidecar takes the request.
+    mutating func post(_ route: String, _ body: [UInt8], to process: pid_t) -> Int32? {
+        guard let path = path(MeshPaths.adminSocketName, of: process) else { return nil }
+        let socket = RunnerSocket.connect(to: path, type: SOCK_STREAM)
+        guard socket >= 0 else { return nil }
+        let head = "POST \(route) HTTP/1.1\r\nHost: mesh\r\nContent-Length: \(body.count)\r\n\r\n"
+        if RunnerSocket.send(Array(head.utf8) + body, to: socket, waiting: 1_000) { return socket }
+        close(socket)
+        return nil
+    }
+
     /// Tells the sidecar of a launch whether callers are to find its program. Where that can't be asked, the next check
     /// says it again.
     mutating func tell(_ process: pid_t, isReady: Bool) {
-        guard let orders = orders(of: process), let end = orders.lastIndex(of: "/") else { return }
-        let socket = RunnerSocket.connect(
-            to: orders[...end] + MeshPaths.adminSocketName, type: SOCK_STREAM)
-        guard socket >= 0 else { return }
+        guard let socket = post("/readiness", Array((isReady ? "ready" : "unready").utf8), to: process) else {
+            return
+        }
         defer { close(socket) }
-        let word = isReady ? "ready" : "unready"
-        let request = Array(
-            "POST /readiness HTTP/1.1\r\nHost: mesh\r\nContent-Length: \(word.utf8.count)\r\n\r\n\(word)".utf8
-        )
-        _ = send(socket, request, request.count, Int32(MSG_NOSIGNAL))
         // It answers at once, and a connection that is closed before might not be read.
         var polled = pollfd(fd: socket, events: Int16(POLLIN), revents: 0)
         poll(&polled, 1, 100)

@@ -25,12 +25,8 @@ extension Runner {
     /// Whether some instance is to serve after this one.
     private func goesOn(_ name: WorkloadName) -> Bool {
         guard !IdentityPattern.meshOwn.matches(name) else { return false }
-        if case .run(let wish, let isStopped, _)? = placing?.orders[PlacementOrder.key(of: name)]?.order
-            .subject
-        {
-            return !isStopped && wish.place.count != .number(0) && !wish.schedule.isSet
-        }
-        return keeper.kept[Slot(name)].map { $0.isWanted && !$0.wish.schedule.isSet } ?? false
+        guard let placing = own.works[name] == nil ? placing : own else { return false }
+        return placing.works[name]?.isWanted == true && placing.order(of: name)?.wish?.schedule.isSet == false
     }
 
     private func isServedByOthers(_ slot: Slot) -> Bool {
@@ -52,8 +48,7 @@ extension Keeper {
 extension InstanceSearch {
     /// What its launcher knows (`LaunchSpeech`); 0 for one of an earlier release, and before it has begun.
     fileprivate mutating func speech(of process: pid_t) -> UInt64 {
-        guard let orders = orders(of: process), let end = orders.lastIndex(of: "/"),
-            let record = OwnFile.read(orders[...end] + "launch", atMost: 4096),
+        guard let record = path("launch", of: process).flatMap({ OwnFile.read($0, atMost: 4096) }),
             case .array(let parts)? = try? CBOR(canonical: record), parts.count > 3,
             case .unsigned(let speech) = parts[3]
         else { return 0 }

@@ -45,6 +45,31 @@ enum RunnerSocket {
         return -1
     }
 
+    /// False where the other end doesn't take all of it.
+    ///
+    /// - Parameter waiting: for so many milliseconds each time that there is no room.
+    static func send(_ bytes: [UInt8], to socket: Int32, waiting: Int32) -> Bool {
+        var rest = bytes[...]
+        while !rest.isEmpty {
+            let count = rest.withUnsafeBytes {
+                Glibc.send(socket, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
+            }
+            if count > 0 {
+                rest = rest.dropFirst(count)
+                continue
+            }
+            if errno == EINTR { continue }
+            var polled = pollfd(fd: socket, events: Int16(POLLOUT), revents: 0)
+            guard errno == EAGAIN, poll(&polled, 1, waiting) == 1 else { return false }
+        }
+        return true
+    }
+
+    /// With its length before it.
+    static func frame(_ body: [UInt8]) -> [UInt8] {
+        [24, 16, 8, 0].map { UInt8(truncatingIfNeeded: body.count >> $0) } + body
+    }
+
     private static func withAddress(
         _ path: String, _ body: (UnsafePointer<sockaddr>, socklen_t) -> Int32
     ) -> Int32 {
@@ -65,12 +90,12 @@ enum RunnerSocket {
 }
 
 /// One who asks. Requests may come in pieces; answers are short beside a socket's buffer.
-struct RunnerClient {
+struct ClientConnection {
     let socket: Int32
     private var incoming: [UInt8] = []
 
     /// Nil where nobody is there, or one who may not ask.
-    static func accept(from listener: Int32) -> RunnerClient? {
+    static func accept(from listener: Int32) -> ClientConnection? {
         var address = sockaddr_un()
         var size = UInt32(MemoryLayout<sockaddr_un>.size)
         let socket = mesh_accept_peer(listener, &address, &size)
@@ -81,7 +106,7 @@ struct RunnerClient {
             close(socket)
             return nil
         }
-        return RunnerClient(socket: socket)
+        return ClientConnection(socket: socket)
     }
 
     private init(socket: Int32) { self.socket = socket }
@@ -113,20 +138,6 @@ struct RunnerClient {
 
     /// False where the client doesn't take it: one that is asleep holds nobody up for longer than a second.
     func send(_ answer: RunnerAnswer) -> Bool {
-        let body = answer.encoded()
-        var rest = ([24, 16, 8, 0].map { UInt8(truncatingIfNeeded: body.count >> $0) } + body)[...]
-        while !rest.isEmpty {
-            let count = rest.withUnsafeBytes {
-                Glibc.send(socket, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
-            }
-            if count > 0 {
-                rest = rest.dropFirst(count)
-                continue
-            }
-            if errno == EINTR { continue }
-            var polled = pollfd(fd: socket, events: Int16(POLLOUT), revents: 0)
-            guard errno == EAGAIN, poll(&polled, 1, 1_000) == 1 else { return false }
-        }
-        return true
+        RunnerSocket.send(RunnerSocket.frame(answer.encoded()), to: socket, waiting: 1_000)
     }
 }

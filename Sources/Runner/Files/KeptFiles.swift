@@ -1,8 +1,7 @@
-// What is kept, on the disk: a folder for each workload, and one for each further instance (`web.2`).
+// The instances of this host, on the disk: a folder for each workload, and one for each further instance (`web.2`).
 //
 //   wish          the wish, whether it is wanted now, and by which decision it is here; replaced as a whole
 //   config.yaml   the config file that mesh-launch is given, as in the wish
-//   former        the wish by which it goes on until its turn to change has come; else not there
 //   launch        the process that runs by it (see LaunchRecord)
 //   output        what mesh-launch writes (see Output)
 //   end           how it ended, where it isn't started again before the next boot
@@ -18,6 +17,7 @@ struct KeptFiles {
         var wish: Wish
         var number: UInt32
         var isWanted: Bool
+        /// Nil where an earlier release kept it on this host alone, without an order.
         var placement: Keeper.Placement?
     }
 
@@ -34,34 +34,23 @@ struct KeptFiles {
     func configuration(_ name: WorkloadName) -> String { folder(name) + "/config.yaml" }
     func launch(_ name: WorkloadName) -> String { folder(name) + "/launch" }
 
-    /// On the disk when this returns. What is there already is left alone, so that a full disk keeps nothing that has
-    /// run before from running again. What is here by a decision of all hosts is decided anew after a loss of power.
-    func save(_ wish: Wish, isWanted: Bool, by placement: Keeper.Placement? = nil) throws(RunnerFailure) {
+    /// Not synced: after a loss of power the placer assigns it anew. Unchanged files are left alone, so that a full disk
+    /// keeps nothing that has run before from running again.
+    func save(_ wish: Wish, isWanted: Bool, by placement: Keeper.Placement) throws(RunnerFailure) {
         let name = wish.workload
         try OwnFile.makeFolder(paths.keptFolder)
         try OwnFile.makeFolder("\(paths.keptFolder)/\(name.namespace)")
         try OwnFile.makeFolder(folder(name))
-        let decision = placement.map { [CBOR.unsigned($0.epoch), .unsigned($0.version)] } ?? []
-        let content = CBOR.array([.bytes(wish.encoded()), .bool(isWanted)] + decision).encoded()
-        try KeptFiles.save(content, to: folder(name) + "/wish", isSynced: placement == nil)
-        try saveConfiguration(wish, isSynced: placement == nil)
+        let epoch: CBOR = placement.scope == .host ? .null : .unsigned(placement.epoch)
+        let content = CBOR.array([
+            .bytes(wish.encoded()), .bool(isWanted), epoch, .unsigned(placement.version),
+        ])
+        try OwnFile.update(folder(name) + "/wish", content.encoded(), isSynced: false)
+        try saveConfiguration(wish)
     }
 
-    func saveConfiguration(_ wish: Wish, isSynced: Bool = true) throws(RunnerFailure) {
-        try KeptFiles.save(wish.configuration, to: configuration(wish.workload), isSynced: isSynced)
-    }
-
-    private static func save(
-        _ content: [UInt8], to path: String, isSynced: Bool
-    ) throws(RunnerFailure) {
-        let former = OwnFile.read(path, atMost: content.count)
-        guard former != content else { return }
-        // Whether it is wanted is one byte, for which a full disk has room.
-        if let former, former.count == content.count {
-            let places = content.indices.filter { content[$0] != former[$0] }
-            if places.count == 1, OwnFile.change(path, at: places[0], to: content[places[0]]) { return }
-        }
-        try OwnFile.replace(path, content, isSynced: isSynced)
+    func saveConfiguration(_ wish: Wish) throws(RunnerFailure) {
+        try OwnFile.update(configuration(wish.workload), wish.configuration, isSynced: false)
     }
 
     func remove(_ name: WorkloadName) {
@@ -69,17 +58,6 @@ struct KeptFiles {
         for file in OwnFile.list(folder) { unlink("\(folder)/\(file)") }
         rmdir(folder)
         rmdir("\(paths.keptFolder)/\(name.namespace)")
-    }
-
-    func note(former wish: Wish?, of name: WorkloadName) {
-        let path = folder(name) + "/former"
-        // Where there is no room, it changes with the next runner.
-        if let wish { try? KeptFiles.save(wish.encoded(), to: path, isSynced: true) } else { unlink(path) }
-    }
-
-    func former(of name: WorkloadName) -> Wish? {
-        OwnFile.read(folder(name) + "/former", atMost: Limits.runnerFrameBytesMaximum)
-            .flatMap { try? Wish(canonical: $0) }
     }
 
     /// Keeps the wait status of a run that is followed by no other; nil for one that has begun.
@@ -122,7 +100,7 @@ struct KeptFiles {
                     }
                     found.append(known)
                 } else {
-                    complain("\(path) can't be read, and nothing is started for it; apply its file again")
+                    complain("\(path) can't be read; it is written anew where an order names it")
                 }
             }
         }
@@ -136,8 +114,11 @@ struct KeptFiles {
             let wish = try? Wish(canonical: content)
         else { return nil }
         var known = Known(wish: wish, number: 0, isWanted: isWanted)
-        if parts.count >= 4, case .unsigned(let epoch) = parts[2], case .unsigned(let version) = parts[3] {
-            known.placement = Keeper.Placement(epoch: epoch, version: version)
+        guard parts.count >= 4, case .unsigned(let version) = parts[3] else { return known }
+        if case .unsigned(let epoch) = parts[2] {
+            known.placement = Keeper.Placement(.domain, epoch: epoch, version: version)
+        } else {
+            known.placement = Keeper.Placement(.host, epoch: 1, version: version)
         }
         return known
     }

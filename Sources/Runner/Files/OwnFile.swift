@@ -3,6 +3,8 @@
 import Glibc
 
 enum OwnFile {
+    static let draftSuffix = ".new"
+
     /// Nil where it can't be read, or is longer.
     static func read(_ path: String, atMost limit: Int) -> [UInt8]? {
         let file = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
@@ -26,7 +28,7 @@ enum OwnFile {
     static func replace(
         _ path: String, _ content: [UInt8], isSynced: Bool = true
     ) throws(RunnerFailure) {
-        let draft = path + ".new"
+        let draft = path + draftSuffix
         let file = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else { throw RunnerFailure("can't write \(draft)", code: errno) }
         var rest = content[...]
@@ -44,16 +46,30 @@ enum OwnFile {
             unlink(draft)
             throw failure
         }
-        guard isSynced else { return }
-        // The name is on the disk once its folder is.
-        let folder = open(String(path[..<(path.lastIndex(of: "/") ?? path.endIndex)]), O_RDONLY | O_CLOEXEC)
+        if isSynced { sync(folder: String(path[..<(path.lastIndex(of: "/") ?? path.endIndex)])) }
+    }
+
+    /// A file's name is on the disk once its folder is.
+    static func sync(folder path: String) {
+        let folder = open(path, O_RDONLY | O_CLOEXEC)
         guard folder >= 0 else { return }
         fsync(folder)
         close(folder)
     }
 
+    /// As `replace`, and needs no room where the content is the same, or differs in one byte, as after a stop.
+    static func update(_ path: String, _ content: [UInt8], isSynced: Bool) throws(RunnerFailure) {
+        let former = read(path, atMost: content.count)
+        guard former != content else { return }
+        if let former, former.count == content.count {
+            let places = content.indices.filter { content[$0] != former[$0] }
+            if places.count == 1, change(path, at: places[0], to: content[places[0]]) { return }
+        }
+        try replace(path, content, isSynced: isSynced)
+    }
+
     /// Changes one byte where it lies, which takes no room. After a loss of power it is the old or the new one.
-    static func change(_ path: String, at place: Int, to byte: UInt8) -> Bool {
+    private static func change(_ path: String, at place: Int, to byte: UInt8) -> Bool {
         let file = open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
         guard file >= 0 else { return false }
         defer { close(file) }

@@ -2,9 +2,11 @@ import Glibc
 
 /// What failed, with its value, and what to do.
 struct RunnerFailure: Error, CustomStringConvertible {
-    let description: String
+    let what: String
+    let fix: String
+    var description: String { fix.isEmpty ? what : "\(what); \(fix)" }
 
-    init(_ what: String, fix: String) { description = fix.isEmpty ? what : "\(what); \(fix)" }
+    init(_ what: String, fix: String) { (self.what, self.fix) = (what, fix) }
 
     /// A system call that failed, by errno.
     init(_ what: String, code: Int32) {

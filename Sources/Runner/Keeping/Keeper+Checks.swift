@@ -53,7 +53,7 @@ extension Keeper.Kept {
     /// Whether callers are to find it.
     package var isReady: Bool {
         func isWell(_ watch: HealthWatch?) -> Bool { watch?.health.state == .healthy }
-        switch current.readiness {
+        switch wish.readiness {
         case nil: return true
         case .healthy?, .check?: if !isWell(readiness ?? health) { return false }
         case .programs?: break
@@ -66,7 +66,7 @@ extension Keeper.Kept {
     /// That of the workload, or of the program that is worst; nil where nobody asks.
     package var standing: KeptWorkload.Health? {
         var worst = health?.health
-        for check in current.checks {
+        for check in wish.checks {
             let watch = watches[.healthOf(check.program)] ?? watches[.readinessOf(check.program)]
             guard var other = watch?.health else { continue }
             if !other.reason.isEmpty { other.reason = "\(check.program): \(other.reason)" }

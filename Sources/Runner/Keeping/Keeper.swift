@@ -1,5 +1,5 @@
-// What is to be started, ended and started again, and when. Pure: time is an argument, and what is to be done comes
-// back as orders.
+// Starts, watches and ends the instances that a placer has assigned to this host. Pure: time is an argument, and the things
+// to do come back as orders.
 //
 // Theory of operation
 //
@@ -47,21 +47,21 @@ package struct Keeper: Sendable {
         }
     }
 
-    /// By which decision of the domain's hosts a slot is here.
+    /// The placer's decision by which a slot is here.
     package struct Placement: Hashable, Sendable {
+        package var scope: OrderScope
         package var epoch: UInt64
         package var version: UInt64
 
-        package init(epoch: UInt64, version: UInt64) { (self.epoch, self.version) = (epoch, version) }
+        package init(_ scope: OrderScope, epoch: UInt64, version: UInt64) {
+            (self.scope, self.epoch, self.version) = (scope, epoch, version)
+        }
     }
 
     package struct Kept: Sendable {
         package let slot: Slot
         package internal(set) var wish: Wish
-        /// By which it goes on until its turn to change has come; nil where that is `wish`.
-        package internal(set) var former: Wish?
-        /// Nil where it is this host's alone.
-        package fileprivate(set) var placement: Placement?
+        package fileprivate(set) var placement: Placement
         /// False once somebody has stopped it.
         package fileprivate(set) var isWanted: Bool
         package internal(set) var phase: Phase
@@ -82,19 +82,22 @@ package struct Keeper: Sendable {
     package internal(set) var kept: [Slot: Kept] = [:]
     /// Launches whose program is known to run, and since when.
     package var begun: [Int32: MonotonicTime] = [:]
+    /// Slots that aren't started now, since their needs aren't met.
+    package var held: Set<Slot> = []
     /// Whether nothing is started any more, since the host ends.
     private var isClosing = false
 
     package init() {}
 
-    // MARK: Wishes
+    func instances(of workload: WorkloadName) -> [Kept] {
+        kept.values.filter { $0.slot.workload == workload }.sorted { $0.slot < $1.slot }
+    }
 
-    /// - Parameters:
-    ///   - number: which of its instances.
-    ///   - restarts: a program that runs by an earlier wish is started anew, one instance after the other.
+    // MARK: Specs
+
+    /// Runs an instance by this spec. A program that runs by an earlier one is started anew.
     package mutating func keep(
-        _ wish: Wish, as number: UInt32 = 0, by placement: Placement? = nil, restarts: Bool,
-        at now: MonotonicTime
+        _ wish: Wish, as number: UInt32 = 0, by placement: Placement, at now: MonotonicTime
     ) -> [Order] {
         let slot = Slot(wish.workload, number)
         guard var entry = kept[slot] else {
@@ -103,62 +106,48 @@ package struct Keeper: Sendable {
                 phase: .idle(due: wish.schedule.isSet ? nil : now), changedAt: now)
             return []
         }
-        let before = entry
-        entry.placement = placement
-        let hadSchedule = entry.wish.schedule.isSet
-        var news: [Order] = []
-        if case .running(let process, _) = entry.phase, !entry.isStale {
-            entry.watches = wish.watches(at: now).merging(entry.watches) { new, old in
-                new.check == old.check ? old : new
-            }
-            let asked = Set(wish.questions.map(\.question))
-            entry.watches = entry.watches.filter { asked.contains($0.key) }
-            // Nobody else would say it any more.
-            if entry.wish.readiness != nil, wish.readiness == nil {
-                news = [.tell(slot, process: process, isReady: true)]
-            }
-        }
-        entry.wish = wish
-        entry.isWanted = true
-        entry.isForgotten = false
-        if wish.schedule.isSet {
-            // What runs by a schedule goes on by the wish that it began with.
-            guard !hadSchedule, entry.phase.process != nil else {
-                if case .idle = entry.phase { entry.phase = .idle(due: nil) }
-                kept[slot] = entry
-                return []
-            }
-            return change(entry, restarts: true, at: now)
-        }
-        if restarts, placement == nil, entry.isStale || entry.isRunning {
-            kept[slot] = entry
-            if number > 0 || turn(of: slot) == nil {
-                kept[slot]?.former = before.current
-                kept[slot]?.watches = before.watches
-                return []
-            }
-        }
-        return news + change(entry, restarts: restarts, at: now)
+        // A scheduled run goes on by the spec that it began with.
+        let goesOn = wish.schedule.isSet && entry.wish.schedule.isSet && entry.isRunning
+        (entry.wish, entry.placement, entry.isWanted, entry.isForgotten) = (wish, placement, true, false)
+        guard goesOn else { return change(entry, at: now) }
+        kept[slot] = entry
+        return []
     }
 
-    /// What was wanted before this runner began.
+    /// Has an instance follow a spec that needs no new start.
+    package mutating func update(
+        _ slot: Slot, to wish: Wish, by placement: Placement, at now: MonotonicTime
+    ) -> [Order] {
+        guard var entry = kept[slot] else { return [] }
+        let hadReadiness = entry.wish.readiness != nil
+        (entry.wish, entry.placement) = (wish, placement)
+        defer { kept[slot] = entry }
+        guard case .running(let process, _) = entry.phase else { return [] }
+        let before = entry.watches
+        entry.watches = wish.watches(at: now)
+        for (question, watch) in before where entry.watches[question]?.check == watch.check {
+            entry.watches[question] = watch
+        }
+        // No check would say it any more.
+        return hadReadiness && wish.readiness == nil ? [.tell(slot, process: process, isReady: true)] : []
+    }
+
+    /// An instance of an earlier runner.
     ///
     /// - Parameters:
-    ///   - former: by which it goes on until its turn to change has come.
     ///   - process: the launch that runs since then.
     ///   - end: of its last run, where it isn't started again after that.
     package mutating func recall(
-        _ wish: Wish, former: Wish? = nil, as number: UInt32 = 0, by placement: Placement? = nil,
-        isWanted: Bool, process: Int32?, end: ProcessEnd? = nil, at now: MonotonicTime
+        _ wish: Wish, as number: UInt32 = 0, by placement: Placement, isWanted: Bool, process: Int32?,
+        end: ProcessEnd? = nil, at now: MonotonicTime
     ) -> [Order] {
         let slot = Slot(wish.workload, number)
         let phase: Phase =
             process.map { .running(process: $0, since: now) }
             ?? .idle(due: isWanted && end == nil && !wish.schedule.isSet ? now : nil)
         kept[slot] = Kept(
-            slot: slot, wish: wish, former: former, placement: placement, isWanted: isWanted, phase: phase,
-            lastEnd: process == nil ? end : nil,
-            watches: process == nil ? [:] : (former ?? wish).watches(at: now),
+            slot: slot, wish: wish, placement: placement, isWanted: isWanted, phase: phase,
+            lastEnd: process == nil ? end : nil, watches: process == nil ? [:] : wish.watches(at: now),
             starts: process == nil ? 0 : 1, changedAt: now)
         return isWanted || process == nil ? [] : stop(slot, at: now)
     }
@@ -166,27 +155,26 @@ package struct Keeper: Sendable {
     package mutating func stop(_ name: Slot, at now: MonotonicTime) -> [Order] {
         guard var entry = kept[name] else { return [] }
         entry.isWanted = false
-        return change(entry, restarts: true, at: now)
+        return change(entry, at: now)
     }
 
     package mutating func restart(_ name: Slot, at now: MonotonicTime) -> [Order] {
         guard var entry = kept[name], !entry.isExtra else { return [] }
         entry.isWanted = true
         entry.runsAgain = entry.wish.schedule.isSet
-        return change(entry, restarts: true, at: now)
+        return change(entry, at: now)
     }
 
     package mutating func forget(_ name: Slot, at now: MonotonicTime) -> [Order] {
         guard var entry = kept[name] else { return [] }
         entry.isWanted = false
         entry.isForgotten = true
-        return change(entry, restarts: true, at: now)
+        return change(entry, at: now)
     }
 
-    private mutating func change(_ changed: Kept, restarts: Bool, at now: MonotonicTime) -> [Order] {
+    private mutating func change(_ changed: Kept, at now: MonotonicTime) -> [Order] {
         var entry = changed
         let name = entry.slot
-        if restarts { entry.former = nil }
         if entry.isForgotten, entry.phase.process == nil {
             kept[name] = nil
             return [.remove(name)]
@@ -198,11 +186,11 @@ package struct Keeper: Sendable {
             entry.phase = .idle(due: entry.startsAtOnce ? now : nil)
             entry.changedAt = now
             return []
-        case .running(let process, let since) where restarts:
+        case .running(let process, let since):
             entry.phase = .ending(process: process, since: since, killAt: now + entry.wish.patience)
             entry.changedAt = now
             return [.signal(name, process: process, isLast: false)]
-        case .running, .ending: return []
+        case .ending: return []
         }
     }
 
@@ -210,7 +198,7 @@ package struct Keeper: Sendable {
     package mutating func close(at now: MonotonicTime) -> [Order] {
         isClosing = true
         return kept.values.sorted { $0.slot < $1.slot }
-            .flatMap { change($0, restarts: true, at: now) }
+            .flatMap { change($0, at: now) }
     }
 
     // MARK: Processes
@@ -218,7 +206,7 @@ package struct Keeper: Sendable {
     package mutating func started(_ name: Slot, process: Int32, at now: MonotonicTime) {
         guard var entry = kept[name] else { return }
         entry.phase = .running(process: process, since: now)
-        entry.watches = entry.current.watches(at: now)
+        entry.watches = entry.wish.watches(at: now)
         entry.starts += 1
         entry.runsAgain = false
         entry.changedAt = now
@@ -267,7 +255,7 @@ package struct Keeper: Sendable {
         let isOver = entry.watches[question]?.finish(answer, at: now) == true
         // Each time, since another sidecar may have taken over.
         let isAsked =
-            entry.current.readiness != nil
+            entry.wish.readiness != nil
             && (question.isReadiness || entry.readiness == nil && question == .health)
         let news = isAsked ? [Order.tell(name, process: process, isReady: entry.isReady)] : []
         if case .healthOf(let program) = question, isOver, let check = entry.watches[question]?.check,
@@ -277,7 +265,7 @@ package struct Keeper: Sendable {
             return news + [.end(name, process: process, program: program)]
         }
         guard question == .health, isOver, entry.health?.check.restarts == true,
-            entry.current.restart != .never
+            entry.wish.restart != .never
         else { return news }
         entry.endsUnhealthy = entry.health?.health.reason
         entry.phase = .ending(process: process, since: since, killAt: now + entry.wish.patience)
@@ -291,17 +279,13 @@ package struct Keeper: Sendable {
     package mutating func orders(at now: MonotonicTime) -> [Order] {
         var orders: [Order] = []
         for name in kept.keys.sorted() {
-            if let entry = kept[name], entry.isStale, !isClosing, let turn = turn(of: name), turn <= now {
-                orders += change(entry, restarts: true, at: now)
-            }
             switch kept[name]?.phase {
-            case .idle? where !isClosing:
-                if let start = start(of: name), start <= now { orders.append(.start(name)) }
+            case .idle(let due?)? where due <= now && mayStart(name): orders.append(.start(name))
             case .ending(let process, let since, let killAt?)? where killAt <= now:
                 kept[name]?.phase = .ending(process: process, since: since, killAt: nil)
                 orders.append(.signal(name, process: process, isLast: true))
             case .running(let process, _)?:
-                for (question, _) in kept[name]?.current.questions ?? [] {
+                for (question, _) in kept[name]?.wish.questions ?? [] {
                     orders += check(name, process, of: question, at: now)
                 }
             default: continue
@@ -325,29 +309,25 @@ package struct Keeper: Sendable {
 
     /// When `orders` has something again.
     package var next: MonotonicTime? {
-        kept.values.reduce(nil) { earliest, entry in
-            let turn = entry.isStale && !isClosing ? turn(of: entry.slot) : nil
-            let next = MonotonicTime?.earlier(earliest, turn)
-            return switch entry.phase {
-            case .idle: isClosing ? next : .earlier(next, start(of: entry.slot))
+        kept.values.reduce(nil) { next, entry in
+            switch entry.phase {
+            case .idle(let due): mayStart(entry.slot) ? .earlier(next, due) : next
             case .ending(_, _, let killAt): .earlier(next, killAt)
             case .running: .earlier(next, entry.watches.values.map(\.next).min())
             }
         }
     }
+
+    private func mayStart(_ slot: Slot) -> Bool { !isClosing && !held.contains(slot) }
 }
 
 extension Keeper.Kept {
-    /// Whether its turn to change to its wish is yet to come.
-    var isStale: Bool { former != nil }
-    /// The wish by which it runs now, and starts again where it ends by itself.
-    package var current: Wish { former ?? wish }
     var isRunning: Bool { if case .running = phase { true } else { false } }
 
     fileprivate func nextStart(after end: ProcessEnd, at now: MonotonicTime) -> MonotonicTime? {
-        switch current.restart {
+        switch wish.restart {
         case .never: return nil
-        case .always where current.schedule.isSet: return nil
+        case .always where wish.schedule.isSet: return nil
         case .onFailure where end.isClean: return nil
         case .always, .onFailure: break
         }
@@ -372,7 +352,7 @@ extension Keeper.Kept {
         workload.health = standing
         if case .running = phase { workload.isUnready = !isReady }
         workload.number = slot.number
-        workload.isPlaced = placement != nil
+        workload.isPlaced = placement.scope == .domain
         return workload
     }
 }

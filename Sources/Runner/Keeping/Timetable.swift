@@ -79,8 +79,8 @@ extension Keeper {
                 orders.append(.signal(entry.slot, process: process, isLast: false))
             case (.ending, .replace): entry.runsAgain = true
             case (_, .allow):
-                // Those that all hosts have placed are numbered for all; these are this host's.
-                let first = entry.placement == nil ? entry.wish.instances : UInt32(Limits.instancesMaximum)
+                // Behind all numbers that a placer gives out.
+                let first = UInt32(Limits.instancesMaximum)
                 let free = (first..<first + Keeper.extrasMaximum).first { kept[Slot(name, $0)] == nil }
                 guard let free else {
                     isLeftOut = true
@@ -101,20 +101,7 @@ extension Keeper {
 
 extension Keeper.Kept {
     /// It runs beside others, since its time came while they did, and goes with its end.
-    package var isExtra: Bool {
-        placement == nil ? wish.isExtra(slot.number) : UInt64(slot.number) >= Limits.instancesMaximum
-    }
+    package var isExtra: Bool { UInt64(slot.number) >= Limits.instancesMaximum }
 
     var startsAtOnce: Bool { isWanted && (!wish.schedule.isSet || runsAgain) }
-}
-
-extension Wish {
-    /// On one host alone.
-    var instances: UInt32 {
-        if case .number(let count) = place.count { UInt32(clamping: max(1, count)) } else { 1 }
-    }
-
-    func isExtra(_ number: UInt32) -> Bool {
-        schedule.isSet && schedule.overlap == .allow && number >= instances
-    }
 }

@@ -18,7 +18,13 @@ enum Output {
 
     /// What was said last, which may be why a program has ended: by itself, or by its mesh-launch.
     static func lastWords(of name: WorkloadName, _ files: KeptFiles) -> String {
-        let log = files.paths.outputFolder(name) + "/0/" + MeshPaths.outputName
+        // Each of several instances writes to the first log that was free. That of an ended one closes with mesh's line.
+        let folder = files.paths.outputFolder(name)
+        let logs = OwnFile.list(folder).filter { Int($0) != nil }.map {
+            "\(folder)/\($0)/\(MeshPaths.outputName)"
+        }
+        let closed = logs.filter { lines($0).last.flatMap { OutputLine($0) }?.stream == .mesh }
+        let log = closed.max { written($0) < written($1) } ?? ""
         let launcher = path(in: files.folder(name))
         guard written(log) > written(launcher) else {
             return words(lines(launcher).last ?? [])

@@ -55,20 +55,19 @@ struct Preparing {
         waitpid(child, nil, 0)
     }
 
-    /// What a launch runs before its program.
-    private static let before = [
-        "mesh-launch", "mesh-sidecar", "mesh-node", "mesh-runner", "mesh", "systemctl",
-    ]
+    /// The steps of a launch that its own processes start.
+    private static let before = ["mesh-sidecar", "mesh-node", "systemctl", "newuidmap", "newgidmap"]
 
-    /// Whether a process below the launch runs a program that isn't mesh's own.
-    static func hasBegun(below process: pid_t) -> Bool {
+    /// Whether a launch's program runs: a child of its init, which is a copy of the launcher, that has executed something.
+    static func hasBegun(below process: pid_t, isLauncher: Bool = true) -> Bool {
         let children = OwnFile.read("/proc/\(process)/task/\(process)/children", atMost: 4096) ?? []
         return String(decoding: children, as: UTF8.self).split(separator: " ").contains { child in
-            guard let child = pid_t(child), let name = OwnFile.read("/proc/\(child)/comm", atMost: 64) else {
+            guard let child = pid_t(child), let line = OwnFile.read("/proc/\(child)/comm", atMost: 64) else {
                 return false
             }
-            let isOurs = Preparing.before.contains { name.elementsEqual("\($0)\n".utf8) }
-            return !isOurs || hasBegun(below: child)
+            let name = String(decoding: line.dropLast(), as: UTF8.self)
+            return name == "mesh-launch"
+                ? hasBegun(below: child, isLauncher: false) : !isLauncher && !before.contains(name)
         }
     }
 

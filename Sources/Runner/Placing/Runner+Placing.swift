@@ -1,4 +1,4 @@
-// What the runner does by the decisions of the domain's hosts.
+// The runner carries out its placers' decisions.
 
 import Glibc
 import Placement
@@ -6,116 +6,156 @@ import Primitives
 import SidecarProtocol
 
 extension Runner {
-    func answerPlacing(_ request: RunnerRequest) throws(RunnerFailure) -> RunnerAnswer {
-        if request == .takePart {
-            if placing == nil { try takePart() }
-            return .done
+    /// Has the placers decide, and the keeper follow, until nothing more is to be done now.
+    func settle() {
+        // An order that can't be followed comes again and again.
+        for _ in 0..<4 {
+            let now = Runner.now()
+            for entry in keeper.kept.values {
+                if case .running(let process, _) = entry.phase { noteBegin(process) }
+            }
+            var hasActed = place(own, at: now)
+            if let placing {
+                placing.ownNames = Set(own.works.keys)
+                hasActed = place(placing, at: now) || hasActed
+                own.meetNeeds(by: placing)
+                tellStore(placing, at: now)
+            }
+            keeper.held = own.placer.held.union(placing?.placer.held ?? [])
+            let orders = keeper.orders(at: Runner.now())
+            carryOut(orders)
+            guard hasActed || !orders.isEmpty || own.isOutdated else { return }
         }
-        guard placing != nil else {
-            throw RunnerFailure("this host decides for itself alone", fix: "apply a file first")
-        }
-        let now = Runner.now()
-        switch request {
-        case .place(let order): try placing?.take(order, isNew: true, at: now)
-        case .order(let name): return .order(placing?.order(of: name))
-        case .formerOrder(let name): return .order(placing?.formerOrder(of: name))
-        case .orderAfter(let key):
-            guard let next = placing?.order(after: key) else { return .done }
-            return .tell(key: next.key, value: next.value)
-        case .placeFormer(let order): try placing?.takeFormer(order)
-        case .hosts:
-            return .hosts(placing?.isHeard(at: now) == true ? placing?.placer.all(at: now) ?? [] : [])
-        case .placed: return .placed(placing?.placed(at: now) ?? PlacedList())
-        case .opinions(let name): return .opinions(placing?.placer.opinions(of: name, at: now) ?? [])
-        default: throw RunnerFailure("unknown request", fix: "install the same mesh everywhere")
-        }
-        return .done
     }
 
-    /// Starts the workload whose state all hosts share, and keeps it from now on.
-    private func takePart() throws(RunnerFailure) {
-        placing = try Placing(files.paths)
-        let socket = files.paths.runnerSocket
-        let configuration = """
-            mesh: 1
-            workload: \(Placing.workload.name)
-            namespace: \(Placing.workload.namespace)
-            command: ["\(try RunnerProgram.ownPath())", "place", "\(socket)"]
-            sockets: ["\(socket)"]
-            consistency: eventual
-            memory: 64MiB
-            """
-        var wish = Wish(
-            workload: Placing.workload, configuration: Array((configuration + "\n").utf8), source: "mesh",
-            folder: "/")
-        wish.keepsLog = true
-        try files.save(wish, isWanted: true)
-        carryOut(keeper.keep(wish, restarts: true, at: Runner.now()))
-    }
-
-    /// After another runner.
-    func beginPlacing() {
-        do throws(RunnerFailure) { placing = try Placing(files.paths) } catch { log("\(error)") }
-    }
-
-    func place(at now: MonotonicTime) {
-        guard placing != nil, relay != nil else { return }
-        for order in placing?.decide(keeper, volumeUses, hasBegun: hasBegun, at: now) ?? [] {
+    private func place(_ placing: Placing, at now: MonotonicTime) -> Bool {
+        let changed = placing.changed
+        placing.changed = []
+        for name in changed { takeOver(name, placing, at: now) }
+        let launches = keeper.launches(in: placing.scope, reloading: Set(reloads.keys), at: now)
+        let orders = placing.decide(launches, keeper, volumeUses, at: now)
+        for order in orders {
             switch order {
-            case .start(let slot, let epoch, let version): hold(slot, epoch, version, at: now)
-            case .end(let slot, let why):
-                guard let entry = keeper.kept[slot], !entry.isForgotten else { continue }
-                log("\(slot) ends here: \(why)")
-                try? files.at(slot.number).save(entry.wish, isWanted: false, by: entry.placement)
-                carryOut(keeper.forget(slot, at: now))
-                endExtras(of: slot.workload, at: now)
+            case .start(let slot, let epoch, let version):
+                hold(slot, Keeper.Placement(placing.scope, epoch: epoch, version: version), placing, at: now)
+            case .end(let slot, let why): end(slot, because: why, placing, at: now)
             }
         }
-        if let placing, placing.isHeard(at: now) { nodeNotice.tell(placing.zone, files.paths) }
-        for (key, value) in placing?.takeNews() ?? [] {
-            guard let token = relay, case .client(let client)? = sources[token] else { return }
-            // One that doesn't listen ends, and the next one hears all anew.
-            if !client.send(.tell(key: key, value: value)) { shutdown(client.socket, Int32(SHUT_RDWR)) }
-        }
-        carryOut(keeper.orders(at: now))
+        if placing.isHeard(at: now) { forgetStopped(placing, at: now) }
+        return !orders.isEmpty
     }
 
-    /// What runs beside others by a schedule goes with the last of them.
-    private func endExtras(of name: WorkloadName, at now: MonotonicTime) {
-        let entries = keeper.instances(of: name)
-        guard entries.allSatisfy({ $0.isExtra || $0.isForgotten }) else { return }
-        for entry in entries where !entry.isForgotten {
-            try? files.at(entry.slot.number).save(entry.wish, isWanted: false, by: entry.placement)
+    private func tellStore(_ placing: Placing, at now: MonotonicTime) {
+        guard let relay, case .client(let client)? = sources[relay] else { return }
+        if placing.isHeard(at: now) { nodeNotice.tell(placing.zone, files.paths) }
+        for (key, value) in placing.store?.takeUpdates() ?? [] {
+            // A relay that doesn't listen ends, and the next one hears all anew.
+            if !client.send(.tell(key: key, value: value)) { shutdown(client.socket, Int32(SHUT_RDWR)) }
+        }
+    }
+
+    /// Notes when a launch's program runs, and not only the steps before it, such as the fetching of an image.
+    private func noteBegin(_ process: pid_t) {
+        guard keeper.begun[process] == nil, Preparing.hasBegun(below: process),
+            instances.orders(of: process) != nil
+        else { return }
+        keeper.begun[process] = Runner.now()
+    }
+
+    // MARK: Starts
+
+    private func hold(_ slot: Slot, _ placement: Keeper.Placement, _ placing: Placing, at now: MonotonicTime)
+    {
+        let entry = keeper.kept[slot]
+        guard placing.works[slot.workload]?.version == placement.version,
+            case .run(let wish, _, let turn)? = placing.order(of: slot.workload)?.subject,
+            entry?.placement != placement || entry?.isWanted == false,
+            // The other placer's instance of that name goes first.
+            entry == nil || entry?.placement.scope == placement.scope
+                || entry?.isWanted == false && entry?.phase.process == nil
+        else { return }
+        do throws(RunnerFailure) { try store(wish, as: slot.number, by: placement) } catch {
+            log("\(slot) can't be kept: \(error)")
+            return placing.refuse(slot.workload, because: error.description)
+        }
+        if placing.scope == .host { placing.facts.obstacles[slot.workload] = nil }
+        log("\(slot) runs here from now on")
+        carryOut(keeper.keep(wish, as: slot.number, by: placement, at: now))
+        schedule(wish)
+        // `mesh restart` runs a scheduled one at once.
+        if wish.schedule.isSet, entry?.isOfTurn(turn) == false { carryOut(keeper.restart(slot, at: now)) }
+    }
+
+    /// Has instances follow a new order where that needs no new start.
+    private func takeOver(_ name: WorkloadName, _ placing: Placing, at now: MonotonicTime) {
+        guard case .run(let wish, _, let turn)? = placing.order(of: name)?.subject,
+            let version = placing.works[name]?.version
+        else { return }
+        for entry in keeper.instances(of: name)
+        where entry.placement.scope == placing.scope && entry.isWanted && entry.wish != wish {
+            guard
+                entry.placement.version == version
+                    || entry.wish.launchVersion == wish.launchVersion && entry.isOfTurn(turn)
+            else { continue }
+            var placement = entry.placement
+            placement.version = version
+            // Before the disk says so: a runner that is killed in between leaves it to the next one.
+            let follows = reload(entry, to: wish)
+            do throws(RunnerFailure) { try store(wish, as: entry.slot.number, by: placement) } catch {
+                log("\(entry.slot) has changed, which isn't on the disk: \(error)")
+            }
+            carryOut(keeper.update(entry.slot, to: wish, by: placement, at: now))
+            if !follows { carryOut(keeper.restart(entry.slot, at: now)) }
+            schedule(wish)
+        }
+    }
+
+    private func store(_ wish: Wish, as number: UInt32, by placement: Keeper.Placement) throws(RunnerFailure)
+    {
+        for file in wish.files { try put(file, of: wish.workload) }
+        try files.at(number).save(wish, isWanted: true, by: placement)
+        CompiledFile.keep(wish, files.at(number))
+    }
+
+    // MARK: Ends
+
+    private func end(_ slot: Slot, because why: String, _ placing: Placing, at now: MonotonicTime) {
+        guard let entry = keeper.kept[slot], entry.isWanted, entry.placement.scope == placing.scope else {
+            return
+        }
+        log("\(slot) ends here: \(why)")
+        let isStop = placing.works[slot.workload]?.isWanted == false
+        end(entry, isStop: isStop, at: now)
+        // Runs beside others by a schedule go with the last of them.
+        let entries = keeper.instances(of: slot.workload).filter(\.isWanted)
+        guard entries.allSatisfy(\.isExtra) else { return }
+        for entry in entries { end(entry, isStop: false, at: now) }
+    }
+
+    func end(_ entry: Keeper.Kept, isStop: Bool, at now: MonotonicTime) {
+        // Should the runner end before the program does, the next one goes on ending it.
+        try? files.at(entry.slot.number).save(entry.wish, isWanted: false, by: entry.placement)
+        carryOut(isStop ? keeper.stop(entry.slot, at: now) : keeper.forget(entry.slot, at: now))
+    }
+
+    /// A stopped instance goes once its workload is removed, or runs again without it.
+    private func forgetStopped(_ placing: Placing, at now: MonotonicTime) {
+        for entry in keeper.kept.values
+        where !entry.isWanted && !entry.isForgotten && entry.placement.scope == placing.scope {
+            let name = entry.slot.workload
+            let isRemoved = placing.placer.wishes[name]?.isRemoved == true
+            guard isRemoved || placing.works[name]?.isWanted == true && !placing.placer.mayGet(entry.slot)
+            else {
+                continue
+            }
             carryOut(keeper.forget(entry.slot, at: now))
         }
     }
+}
 
-    /// Whether the program runs, and not only what comes before it, such as an image that is on its way.
-    func hasBegun(_ process: pid_t) -> Bool {
-        if keeper.begun[process] != nil { return true }
-        guard instances.orders(of: process) != nil, Preparing.hasBegun(below: process) else { return false }
-        keeper.begun[process] = Runner.now()
-        return true
-    }
-
-    private func hold(_ slot: Slot, _ epoch: UInt64, _ version: UInt64, at now: MonotonicTime) {
-        let placement = Keeper.Placement(epoch: epoch, version: version)
-        let entry = keeper.kept[slot]
-        guard entry?.placement != placement || entry?.isForgotten == true,
-            let wish = placing?.wish(of: slot.workload, version: version)
-        else { return }
-        do throws(RunnerFailure) {
-            for file in wish.files { try put(file, of: wish.workload) }
-            try files.at(slot.number).save(wish, isWanted: true, by: placement)
-            CompiledConfiguration.keep(wish, files.at(slot.number))
-            log("\(slot) runs here from now on")
-            carryOut(keeper.keep(wish, as: slot.number, by: placement, restarts: entry != nil, at: now))
-            schedule(wish)
-        } catch {
-            log("\(slot) can't be kept: \(error)")
-            placing?.refuse(slot.workload, because: error.description)
-        }
-    }
+extension Keeper.Kept {
+    /// Whether no `mesh restart` lies between its version and an order of this turn.
+    fileprivate func isOfTurn(_ turn: UInt64) -> Bool { wish.version(turn: turn) == placement.version }
 }
 
 extension Runner {
@@ -144,16 +184,5 @@ extension Launch {
     /// The same for one instance.
     func at(_ number: UInt32) -> Launch {
         Launch(files: files.at(number), program: program, environment: environment, lock: lock)
-    }
-}
-
-extension HostPlacer {
-    func all(at now: MonotonicTime) -> [PlacedHost] {
-        ([sheet] + others).sorted { $0.host < $1.host }
-            .map { PlacedHost(sheet: $0.encoded(), isAlive: isAlive($0.host, at: now)) }
-    }
-
-    func opinions(of name: WorkloadName, at now: MonotonicTime) -> [HostOpinion] {
-        answers(to: name, at: now).map { HostOpinion(host: $0.host, says: $0.says) }
     }
 }

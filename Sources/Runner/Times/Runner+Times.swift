@@ -46,8 +46,8 @@ extension Runner {
     }
 
     func reports() -> [KeptWorkload] {
-        keeper.reports(at: Runner.now()).map { report in
-            var report = report
+        keeper.kept.values.sorted { $0.slot < $1.slot }.map { entry in
+            var report = entry.report(at: Runner.now())
             if report.state != .stopped { report.nextRun = timetable.next(of: report.workload) }
             report.scale = scale(of: report)
             return report

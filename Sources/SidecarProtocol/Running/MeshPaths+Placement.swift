@@ -1,10 +1,13 @@
-// Where an operator's key lies, by which files are applied to all hosts of a domain.
+// Where orders lie, and the operator's key that signs those for all hosts of a domain.
 
 extension MeshPaths {
     package var placementKeyFile: String { policyKeyFolder + "/placement.key" }
     package var placementCertificateFile: String { policyKeyFolder + "/placement.cert" }
-    /// What the domain's hosts were to run when this host heard them last: a `PlacedList`.
-    package var placedFile: String { state + "/placed" }
+    /// A file for each order, named after its key.
+    package func ordersFolder(_ scope: OrderScope) -> String { "\(state)/orders/\(scope.rawValue)" }
+    package func orderFile(_ key: String, _ scope: OrderScope) -> String {
+        "\(ordersFolder(scope))/\(String(key.map { $0 == "/" ? "+" : $0 }))"
+    }
     /// When each named volume was last in use here.
     package var volumeUsesFile: String { state + "/volume-uses" }
 }

@@ -1,5 +1,4 @@
-// What the hosts of a domain are to run, as one host's runner knows it: the answer to `mesh`, and what that runner
-// keeps on its disk for the time in which it doesn't hear the others.
+// The workloads that standing orders name, as one host's runner knows them: its answer to `mesh`.
 
 import Primitives
 
@@ -9,15 +8,21 @@ package struct PlacedList: Hashable, Sendable {
         /// The file that it was applied from, on the host where that was.
         package var source = ""
         /// Its only host; empty where any may have it.
-        package var home = ""
+        package var home: String { place.home }
+        package var version: UInt64 = 0
+        /// With no instances while it is stopped.
+        package var place = PlaceSettings()
+        package var needs: [Need] = []
         /// Named volumes that it has, as `NAMESPACE/NAME`.
         package var volumes: [String] = []
         /// Whether anything of it is to run.
-        package var isWanted = true
+        package var isWanted: Bool { place.count != .number(0) }
 
         package init(_ workload: WorkloadName) { self.workload = workload }
     }
 
+    /// The runner's own.
+    package var host = ""
     package var works: [Work] = []
     /// Whether the hosts' shared state was heard; else these are those of an earlier time.
     package var isHeard = false
@@ -28,22 +33,19 @@ package struct PlacedList: Hashable, Sendable {
 }
 
 extension PlacedList {
-    package func encoded() -> [UInt8] { item.encoded() }
-
     var item: CBOR {
         .array([
-            .array(works.map(\.item)), .bool(isHeard), .array(formerHosts.map { .bytes($0) }),
+            .array(works.map(\.item)), .bool(isHeard), .array(formerHosts.map { .bytes($0) }), .text(host),
         ])
     }
 
-    package init(canonical bytes: [UInt8]) throws(CBORError) { try self.init(try CBOR(canonical: bytes)) }
-
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 3, case .array(let works) = parts[0],
-            case .bool(let isHeard) = parts[1], case .array(let hosts) = parts[2]
+        guard case .array(let parts) = item, parts.count >= 4, case .array(let works) = parts[0],
+            case .bool(let isHeard) = parts[1], case .array(let hosts) = parts[2],
+            case .text(let own) = parts[3]
         else { throw .unexpected(field: "placed workloads") }
         for work in works { self.works.append(try Work(work)) }
-        self.isHeard = isHeard
+        (self.isHeard, host) = (isHeard, own)
         for host in hosts {
             guard case .bytes(let sheet) = host else { throw .unexpected(field: "host") }
             formerHosts.append(sheet)
@@ -54,23 +56,29 @@ extension PlacedList {
 extension PlacedList.Work {
     fileprivate var item: CBOR {
         .array([
-            .text(workload.namespace), .text(workload.name), .text(source), .text(home),
-            .array(volumes.map { .text($0) }), .bool(isWanted),
+            .text(workload.namespace), .text(workload.name), .text(source), .unsigned(version),
+            .array(volumes.map { .text($0) }), place.item, .array(needs.map(\.item)),
         ])
     }
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 6, case .text(let namespace) = parts[0],
+        guard case .array(let parts) = item, parts.count >= 7, case .text(let namespace) = parts[0],
             case .text(let name) = parts[1], case .text(let source) = parts[2],
-            case .text(let home) = parts[3], case .array(let volumes) = parts[4],
-            case .bool(let isWanted) = parts[5],
+            case .unsigned(let version) = parts[3], case .array(let volumes) = parts[4],
+            case .array(let needs) = parts[6],
             let workload = try? WorkloadName(namespace: namespace, name: name)
         else { throw .unexpected(field: "placed workload") }
         self.init(workload)
-        (self.source, self.home, self.isWanted) = (source, home, isWanted)
+        (self.source, self.version, place) = (source, version, try PlaceSettings(parts[5]))
+        for need in needs { self.needs.append(try Need(need)) }
         for volume in volumes {
             guard case .text(let name) = volume else { throw .unexpected(field: "volume") }
             self.volumes.append(name)
         }
     }
+}
+
+extension WorkloadName {
+    /// The workload whose state all hosts of a domain share.
+    package static let domainStore = try! WorkloadName(namespace: "mesh", name: "hosts")
 }

@@ -1,10 +1,11 @@
-// What an operator wants of all hosts of a domain: a workload somewhere, none of it any more, or a host's duty.
+// An operator's order: a workload is to run, or no longer, or a host has another duty.
 //
-//     [ [body, signature], certificate ]     both parts as byte strings
+//     [ [body, signature], certificate ]     for the domain; both parts as byte strings
+//     [ time, subject ]                      for the host where it was typed, which needs no key
 //
 // The certificate is of the kind `placement`: a root has signed it, and it names the workloads that its key may place.
-// Orders lie in a state that every host can write, so that each believes them by their signature alone, and never takes
-// an older one for a newer.
+// The domain's orders lie in a state that every host can write. So each host believes them by their signature alone, and
+// never takes an older one for a newer.
 
 import Primitives
 
@@ -17,12 +18,13 @@ package struct PlacementOrder: Hashable, Sendable {
         case host(String, duty: String, labels: [String: String])
     }
 
-    package var domain: TrustDomainID
+    /// Nil in an order for one host alone.
+    package var domain: TrustDomainID?
     /// To the millisecond: of two about the same the later counts.
     package var issuedAt: WallTime
     package var subject: Subject
 
-    package init(domain: TrustDomainID, issuedAt: WallTime, subject: Subject) {
+    package init(domain: TrustDomainID?, issuedAt: WallTime, subject: Subject) {
         (self.domain, self.issuedAt, self.subject) = (domain, issuedAt, subject)
     }
 
@@ -31,23 +33,40 @@ package struct PlacementOrder: Hashable, Sendable {
         switch subject {
         case .run(let wish, _, _): PlacementOrder.key(of: wish.workload)
         case .remove(let name): PlacementOrder.key(of: name)
-        case .host(let name, _, _): "order:host/\(name)"
+        case .host(let name, _, _): PlacementOrder.key(ofHost: name)
         }
     }
 
     package static func key(of workload: WorkloadName) -> String { "order:run/\(workload)" }
+    package static func key(ofHost host: String) -> String { "order:host/\(host)" }
     package static let keyPrefix = "order:"
+    /// Before the key of an order, for the one that held before the last change of the spec.
+    package static let formerPrefix = "former:"
     /// Of a host that was taken out of the domain: what it said until then counts no more.
     package static let removedDuty = "removed"
 
-    /// Another number for each content that takes another start.
     package var version: UInt64 {
-        guard case .run(var wish, _, let turn) = subject else { return 0 }
-        (wish.place, wish.needs, wish.surroundings, wish.source) = (PlaceSettings(), [], [], "")
-        wish.compiled = []
-        let content = CBOR.array([.bytes(wish.encoded()), .unsigned(turn)]).encoded()
-        return SHA256.hash(content).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
+        guard case .run(let wish, _, let turn) = subject else { return 0 }
+        return wish.version(turn: turn)
     }
+
+    /// Nil where no workload is to run by it.
+    package var wish: Wish? { if case .run(let wish, _, _) = subject { wish } else { nil } }
+
+    /// Whether it says something else than another one, apart from stops, restarts and moves of its home.
+    package func changesSpec(of other: PlacementOrder) -> Bool {
+        guard let new = wish, let old = other.wish else { return subject != other.subject }
+        var place = new.place
+        place.home = old.place.home
+        return new.version(turn: 0) != old.version(turn: 0) || place != old.place || new.needs != old.needs
+    }
+}
+
+/// The hosts that an order is for.
+package enum OrderScope: String, Hashable, Sendable, CaseIterable {
+    /// The one where it was typed.
+    case host
+    case domain
 }
 
 // MARK: - Encoding
@@ -61,11 +80,34 @@ extension PlacementOrder {
 
     package func signed(by key: SigningKeyPair, certificate: Certificate) -> [UInt8] {
         var fields = VersionedFields()
-        fields.known[Key.domain] = .bytes(domain.bytes)
+        fields.known[Key.domain] = domain.map { .bytes($0.bytes) }
         fields.known[Key.issuedAt] = .unsigned(UInt64(clamping: issuedAt.milliseconds))
         fields.known[Key.subject] = subject.item
         let signed = SignedBytes(body: fields.encoded(), context: .placementOrder, signedBy: key)
         return CBOR.array([.bytes(signed.encoded()), .bytes(certificate.encoded)]).encoded()
+    }
+
+    /// As an order for one host is sent and stored.
+    package func unsigned() -> [UInt8] {
+        CBOR.array([.unsigned(UInt64(clamping: issuedAt.milliseconds)), subject.item]).encoded()
+    }
+
+    package init(unsigned bytes: [UInt8]) throws(CBORError) {
+        guard case .array(let parts) = try CBOR(canonical: bytes), parts.count >= 2,
+            case .unsigned(let time) = parts[0], time <= Limits.wallTimeMaximum
+        else { throw .unexpected(field: "order") }
+        self.init(domain: nil, issuedAt: WallTime(milliseconds: Int64(time)), subject: try Subject(parts[1]))
+    }
+
+    /// An order of either scope that this host's runner has accepted, and so verified.
+    package init?(accepted bytes: [UInt8]) {
+        guard case .array(let parts)? = try? CBOR(canonical: bytes), case .bytes(let first)? = parts.first
+        else {
+            try? self.init(unsigned: bytes)
+            return
+        }
+        guard let signed = try? SignedBytes(canonical: first) else { return nil }
+        try? self.init(body: signed.body)
     }
 
     /// The one beside an order: whose key has signed it, and by which root.

@@ -6,13 +6,9 @@ import Primitives
 package enum RunnerRequest: Hashable, Sendable {
     /// What is kept here, and how it is.
     case list
-    /// Keep this, in place of an earlier wish for the same workload. `restarts`: a program that runs by the earlier
-    /// one is started anew; without it, it goes on.
+    /// An order for this host alone, for one of mesh's own workloads. `restarts`: a program that runs by an earlier spec is
+    /// started anew; without it, it goes on.
     case keep([UInt8], restarts: Bool)
-    /// End it, and don't start it again until somebody asks for it.
-    case stop(WorkloadName)
-    /// End it where it runs, and start it at once.
-    case restart(WorkloadName)
     /// End it, and forget it.
     case forget(WorkloadName)
     /// Take part in deciding which host of the domain runs what.
@@ -29,10 +25,10 @@ package enum RunnerRequest: Hashable, Sendable {
     case placeFormer([UInt8])
     /// What each host of the domain has; answered by `hosts`.
     case hosts
-    /// What each host says to a workload; answered by `opinions`.
-    case opinions(WorkloadName)
     /// What all hosts of the domain are to run; answered by `placed`.
     case placed
+    /// One of the requests about orders and hosts, for the orders of this host alone.
+    indirect case own(RunnerRequest)
     /// The connection is that of the program at the hosts' shared state from now on. Nothing of it is answered; it is
     /// told what to write there.
     case relay
@@ -44,12 +40,11 @@ package enum RunnerAnswer: Hashable, Sendable {
     case list([KeptWorkload])
     case done
     /// What is the matter, and what to do.
-    case refused(String)
+    case refused(String, fix: String)
     /// A signed `PlacementOrder`; nil where there is none.
     case order([UInt8]?)
     /// Their sheets, and whether each host answers.
     case hosts([PlacedHost])
-    case opinions([HostOpinion])
     case placed(PlacedList)
     /// Write this into the hosts' shared state; `beat` is only called out there.
     case tell(key: String, value: [UInt8])
@@ -63,19 +58,12 @@ package struct PlacedHost: Hashable, Sendable {
     package init(sheet: [UInt8], isAlive: Bool) { (self.sheet, self.isAlive) = (sheet, isAlive) }
 }
 
-package struct HostOpinion: Hashable, Sendable {
-    package var host: String
-    package var says: String
-
-    package init(host: String, says: String) { (self.host, self.says) = (host, says) }
-}
-
 /// One workload that a runner keeps.
 package struct KeptWorkload: Hashable, Sendable {
     package enum State: String, Sendable {
         case running
         case ending
-        /// It has ended, and is started again after a pause.
+        /// It is started after a pause, or once its needs are met.
         case waiting
         /// It has ended, and was not to be started again.
         case ended
@@ -96,8 +84,6 @@ package struct KeptWorkload: Hashable, Sendable {
     package var lastEnd: String
     /// Nil where nobody asks, or nothing runs.
     package var health: Health?
-    /// What keeps it from being started; nil where nothing does. It is `waiting` then.
-    package var wait: Wait?
     /// Which of its instances, from 0 on.
     package var number: UInt32 = 0
     /// Whether the hosts of the domain have decided that it runs here.
@@ -111,18 +97,6 @@ package struct KeptWorkload: Hashable, Sendable {
     package var scale = ""
 
     package var slot: Slot { Slot(workload, number) }
-
-    package struct Wait: Hashable, Sendable {
-        /// `for db to be healthy, which …`
-        package var text: String
-        /// Whether it won't come by itself, as far as can be seen now.
-        package var isStuck: Bool
-
-        package init(text: String, isStuck: Bool) {
-            self.text = text
-            self.isStuck = isStuck
-        }
-    }
 
     package struct Health: Hashable, Sendable {
         package enum State: String, Sendable {
@@ -167,8 +141,6 @@ extension RunnerRequest {
             switch self {
             case .list: .array([.unsigned(1)])
             case .keep(let wish, let restarts): .array([.unsigned(2), .bytes(wish), .bool(restarts)])
-            case .stop(let name): about(3, name)
-            case .restart(let name): about(4, name)
             case .forget(let name): about(5, name)
             case .takePart: .array([.unsigned(6)])
             case .place(let order): .array([.unsigned(7), .bytes(order)])
@@ -177,7 +149,7 @@ extension RunnerRequest {
             case .orderAfter(let key): .array([.unsigned(40), .text(key)])
             case .placeFormer(let order): .array([.unsigned(41), .bytes(order)])
             case .hosts: .array([.unsigned(9)])
-            case .opinions(let name): about(10, name)
+            case .own(let request): .array([.unsigned(15), .bytes(request.encoded())])
             case .relay: .array([.unsigned(11)])
             case .placed: .array([.unsigned(14)])
             case .told(let key, let value): .array([.unsigned(12), .text(key), .bytes(value)])
@@ -199,6 +171,12 @@ extension RunnerRequest {
         case (9, 1): self = .hosts
         case (11, 1): self = .relay
         case (14, 1): self = .placed
+        case (15, 2):
+            // One level of it, whatever is sent.
+            guard case .bytes(let inner) = parts[1], !inner.starts(with: [0x82, 15]) else {
+                throw .unexpected(field: "request")
+            }
+            self = .own(try RunnerRequest(canonical: inner))
         case (7, 2):
             guard case .bytes(let order) = parts[1] else { throw .unexpected(field: "order") }
             self = .place(order)
@@ -213,17 +191,14 @@ extension RunnerRequest {
                 throw .unexpected(field: "news")
             }
             self = .told(key: key, value: value)
-        case (3...5, 3), (8, 3), (10, 3), (13, 3):
+        case (5, 3), (8, 3), (13, 3):
             guard case .text(let namespace) = parts[1], case .text(let name) = parts[2],
                 let workload = try? WorkloadName(namespace: namespace, name: name)
             else { throw .unexpected(field: "name") }
             switch kind {
-            case 3: self = .stop(workload)
-            case 4: self = .restart(workload)
             case 5: self = .forget(workload)
             case 8: self = .order(workload)
-            case 13: self = .formerOrder(workload)
-            default: self = .opinions(workload)
+            default: self = .formerOrder(workload)
             }
         default: throw .unexpected(field: "request")
         }
@@ -236,12 +211,10 @@ extension RunnerAnswer {
             switch self {
             case .list(let kept): .array([.unsigned(1), .array(kept.map(\.item))])
             case .done: .array([.unsigned(2)])
-            case .refused(let why): .array([.unsigned(3), .text(why)])
+            case .refused(let why, let fix): .array([.unsigned(3), .text(why), .text(fix)])
             case .order(let order): .array([.unsigned(4), order.map { .bytes($0) } ?? .null])
             case .hosts(let hosts):
                 .array([.unsigned(5), .array(hosts.map { .array([.bytes($0.sheet), .bool($0.isAlive)]) })])
-            case .opinions(let opinions):
-                .array([.unsigned(6), .array(opinions.map { .array([.text($0.host), .text($0.says)]) })])
             case .tell(let key, let value): .array([.unsigned(7), .text(key), .bytes(value)])
             case .placed(let list): .array([.unsigned(8), list.item])
             }
@@ -257,13 +230,14 @@ extension RunnerAnswer {
             for item in items { kept.append(try KeptWorkload(item)) }
             self = .list(kept)
         case (.unsigned(2), 1): self = .done
-        case (.unsigned(3), 2):
-            guard case .text(let why) = parts[1] else { throw .unexpected(field: "refusal") }
-            self = .refused(why)
+        case (.unsigned(3), 3):
+            guard case .text(let why) = parts[1], case .text(let fix) = parts[2] else {
+                throw .unexpected(field: "refusal")
+            }
+            self = .refused(why, fix: fix)
         case (.unsigned(4), 2):
             if case .bytes(let order) = parts[1] { self = .order(order) } else { self = .order(nil) }
         case (.unsigned(5), 2): self = .hosts(try RunnerAnswer.hosts(parts[1]))
-        case (.unsigned(6), 2): self = .opinions(try RunnerAnswer.opinions(parts[1]))
         case (.unsigned(7), 3):
             guard case .text(let key) = parts[1], case .bytes(let value) = parts[2] else {
                 throw .unexpected(field: "what to write")
@@ -287,18 +261,6 @@ extension RunnerAnswer {
         }
         return hosts
     }
-
-    private static func opinions(_ item: CBOR) throws(CBORError) -> [HostOpinion] {
-        guard case .array(let items) = item else { throw .unexpected(field: "opinions") }
-        var opinions: [HostOpinion] = []
-        for item in items {
-            guard case .array(let parts) = item, parts.count >= 2, case .text(let host) = parts[0],
-                case .text(let says) = parts[1]
-            else { throw .unexpected(field: "opinion") }
-            opinions.append(HostOpinion(host: host, says: says))
-        }
-        return opinions
-    }
 }
 
 extension KeptWorkload {
@@ -317,7 +279,6 @@ extension KeptWorkload {
         if isUnready { fields[13] = .bool(true) }
         if !scale.isEmpty { fields[14] = .text(scale) }
         fields[12] = nextRun.map { .unsigned(UInt64(max(0, $0.milliseconds))) }
-        fields[9] = wait.map { .array([.text($0.text), .bool($0.isStuck)]) }
         fields[8] = health.map { .array([.text($0.state.rawValue), .text($0.reason)]) }
         return fields.item
     }
@@ -338,11 +299,6 @@ extension KeptWorkload {
             let state = Health.State(rawValue: state), case .text(let reason) = parts[1]
         {
             health = Health(state: state, reason: reason)
-        }
-        if case .array(let parts)? = fields[9], parts.count == 2, case .text(let text) = parts[0],
-            case .bool(let isStuck) = parts[1]
-        {
-            wait = Wait(text: text, isStuck: isStuck)
         }
         if fields[10] != nil { number = try fields.integer(10, "number", as: UInt32.self) }
         isPlaced = fields[11] == .bool(true)

@@ -1,4 +1,4 @@
-// What somebody wants to run on this host for good: one workload, as `mesh apply` read it.
+// The spec of one workload, as `mesh apply` read it: its config, and the conditions of its start.
 
 import Primitives
 
@@ -49,6 +49,8 @@ package struct Wish: Hashable, Sendable {
     package var files: [CarriedFile] = []
     /// The config in its canonical form, which spares the host that runs it a process; empty where it is to be made there.
     package var compiled: [UInt8] = []
+    /// See `launchVersion`; nil in specs of earlier releases.
+    package var statedLaunchVersion: UInt64?
 
     package init(workload: WorkloadName, configuration: [UInt8], source: String, folder: String) {
         self.workload = workload
@@ -83,6 +85,7 @@ extension Wish {
         static let readiness: UInt64 = 80
         static let compiled: UInt64 = 82
         static let checks: UInt64 = 84
+        static let launchVersion: UInt64 = 86
     }
 
     package func encoded() -> [UInt8] {
@@ -109,6 +112,7 @@ extension Wish {
         if !checks.isEmpty { fields.known[Key.checks] = .array(checks.map(\.item)) }
         if !compiled.isEmpty { fields.known[Key.compiled] = .bytes(compiled) }
         if !programs.isEmpty { fields.known[Key.programs] = .array(programs.map { .text($0) }) }
+        fields.known[Key.launchVersion] = statedLaunchVersion.map { .unsigned($0) }
         return fields.encoded()
     }
 
@@ -118,7 +122,7 @@ extension Wish {
             later: [
                 Key.health, Key.needs, Key.place, Key.volumes, Key.programs, Key.paths, Key.files,
                 Key.schedule, Key.readiness,
-                Key.compiled, Key.checks,
+                Key.compiled, Key.checks, Key.launchVersion,
             ]
         ).known
         do throws(CBORError) {
@@ -157,6 +161,7 @@ extension Wish {
             }
             if case .bytes(let bytes)? = fields[Key.compiled] { compiled = bytes }
             if fields[Key.programs] != nil { programs = try fields.texts(Key.programs, "programs") }
+            if case .unsigned(let number)? = fields[Key.launchVersion] { statedLaunchVersion = number }
         } catch { throw .malformed(error) }
     }
 }

@@ -214,6 +214,11 @@ final class Mesh: Sendable {
                 if !content.isEmpty { text += "-- \(instance)/\(name)\n\(content.suffix(1500))\n" }
             }
         }
+        let kept = FileManager.default.enumerator(atPath: state + "/kept")?.compactMap { $0 as? String } ?? []
+        for name in ["runner.log"] + kept.filter({ $0.hasSuffix("/output") }).map({ "kept/" + $0 }) {
+            let content = (try? String(contentsOfFile: "\(state)/\(name)", encoding: .utf8)) ?? ""
+            if !content.isEmpty { text += "-- \(name)\n\(content.suffix(1500))\n" }
+        }
         FileHandle.standardError.write(Data(text.utf8))
     }
 

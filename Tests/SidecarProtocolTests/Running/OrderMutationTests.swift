@@ -30,4 +30,21 @@ import Testing
         )
         try Mutations.check("placement-order", of: [property], from: [bytes])
     }
+
+    @Test("no damage to an order on a host's disk ends its reader")
+    func mutationsOfStored() throws {
+        var wish = Wish(workload: .domainStore, configuration: [1], source: "/web.yaml", folder: "/")
+        wish.statedLaunchVersion = 7
+        let order = PlacementOrder(
+            domain: nil, issuedAt: TrustFixture.now, subject: .run(wish, isStopped: true, turn: 3))
+        #expect(PlacementOrder(accepted: order.unsigned()) == order)
+        let property: Mutations.Property = (
+            "stored-order",
+            { bytes in
+                guard let read = PlacementOrder(accepted: bytes), read.domain == nil else { return }
+                precondition(PlacementOrder(accepted: read.unsigned())?.version == read.version)
+            }
+        )
+        try Mutations.check("stored-order", of: [property], from: [order.unsigned()])
+    }
 }

@@ -1,4 +1,4 @@
-// One history of a domain, by a seed: hosts crash, stand still, are cut off and fail to start things, while wishes
+// One history of a domain of one to five hosts, by a seed: hosts join, crash, stand still, are cut off and fail to start things, while wishes
 // change; then all of that ends.
 
 import Placement
@@ -16,7 +16,7 @@ package struct PlacementHistory {
     package init(seed: UInt64, trace: ((PlacementWorld) -> Void)? = nil) throws {
         self.trace = trace
         var random = SeededRandom(seed: seed &* 0x9E37_79B9 &+ 1)
-        let count = 2 + Int(random.next() % 4)
+        let count = 1 + Int(random.next() % 5)
         var capacity = PlaceSettings.Reserve()
         (capacity.memory, capacity.processors) = (16 << 30, 16_000)
         world = PlacementWorld(hosts: count, seed: seed, capacity: capacity)
@@ -32,6 +32,7 @@ package struct PlacementHistory {
         world.apply(once, on: 0)
         for _ in 0..<(10 + random.next() % 20) {
             if random.chance(perMille: 200) { PlacementHistory.move(&world, &once, &random) }
+            if world.hosts.count < 5, random.chance(perMille: 40) { world.join() }
             try PlacementHistory.disturb(&world, names, &random)
             world.run(for: .milliseconds(random.next() % 4_000))
         }

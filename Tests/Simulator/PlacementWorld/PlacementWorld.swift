@@ -82,6 +82,17 @@ package struct PlacementWorld {
         for other in hosts.indices where other != index { send(.wish(wish.workload, of: index, at: other)) }
     }
 
+    /// A further host joins, which knows nothing yet.
+    package mutating func join() {
+        var host = SimulatedHost("h\(hosts.count)", begun: 1_000)
+        host.facts.capacity = hosts[0].facts.capacity
+        host.listensUntil = now + .seconds(1)
+        hosts.append(host)
+        events.add(.beat(hosts.count - 1), at: now)
+        events.add(.meet(hosts.count - 1), at: now)
+        schedule(hosts.count - 1, at: now)
+    }
+
     package mutating func crash(_ index: Int) {
         hosts[index].isAlive = false
         hosts[index].programs = [:]
@@ -352,7 +363,7 @@ package struct PlacementWorld {
                 let isStopped = hosts.contains { other in
                     let refusal = other.placer.sheet.refusals[slot.workload]
                     return refusal?.version == slots[slot]
-                        && refusal?.reason.hasPrefix("it failed here") == true
+                        && refusal?.kind == .failed
                 }
                 if program.launch.version != slots[slot], !isStopped {
                     problems.append("\(slot) runs by another wish")

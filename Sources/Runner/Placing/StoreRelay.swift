@@ -12,7 +12,7 @@ import Glibc
 import Primitives
 import SidecarProtocol
 
-struct StateRelay {
+struct StoreRelay {
     /// What a reply on the reading connection is about, in the order of the requests.
     private enum Expected {
         case nothing
@@ -32,7 +32,7 @@ struct StateRelay {
     private var own: Set<[UInt8]> = []
 
     static func run(_ socket: String) -> Int32 {
-        guard var relay = StateRelay(socket) else { return 1 }
+        guard var relay = StoreRelay(socket) else { return 1 }
         return relay.work()
     }
 
@@ -140,8 +140,7 @@ struct StateRelay {
     }
 
     private func tell(_ request: RunnerRequest) -> Bool {
-        let body = request.encoded()
-        return send(runner, [24, 16, 8, 0].map { UInt8(truncatingIfNeeded: body.count >> $0) } + body)
+        send(runner, RunnerSocket.frame(request.encoded()))
     }
 
     // MARK: Bytes
@@ -154,20 +153,7 @@ struct StateRelay {
     }
 
     private func send(_ socket: Int32, _ bytes: [UInt8]) -> Bool {
-        var rest = bytes[...]
-        while !rest.isEmpty {
-            let count = rest.withUnsafeBytes {
-                Glibc.send(socket, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
-            }
-            if count > 0 {
-                rest = rest.dropFirst(count)
-                continue
-            }
-            if errno == EINTR { continue }
-            var polled = pollfd(fd: socket, events: Int16(POLLOUT), revents: 0)
-            guard errno == EAGAIN, poll(&polled, 1, 5_000) == 1 else { return false }
-        }
-        return true
+        RunnerSocket.send(bytes, to: socket, waiting: 5_000)
     }
 }
 

@@ -5,14 +5,14 @@ import Glibc
 import Primitives
 import SidecarProtocol
 
-enum CompiledConfiguration {
+enum CompiledFile {
     /// Best effort: without it mesh-launch calls `mesh config compile`.
     static func keep(_ wish: Wish, _ files: KeptFiles) {
         let file = files.configuration(wish.workload)
         for name in OwnFile.list(files.folder(wish.workload)) where name.hasPrefix("config.yaml.") {
             unlink("\(files.folder(wish.workload))/\(name)")
         }
-        guard (try? WorkloadConfiguration(canonical: wish.compiled))?.workload == wish.workload else {
+        guard wish.typed?.workload == wish.workload else {
             return
         }
         let bundle = OwnFile.read(files.paths.trustBundleFile, atMost: Limits.trustBundleBytesMaximum) ?? []

@@ -1,0 +1,218 @@
+// `mesh apply`: an order for each workload, and the wait until it runs.
+//
+// The orders are the domain's where this host may operate it for that name, and else for this host alone.
+
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct Deployment {
+    private struct Step {
+        let scope: OrderScope
+        let wish: Wish
+        let turn: UInt64
+        let change: WishChange
+        /// Whether the order that holds says the same, and isn't stopped.
+        let isSame: Bool
+
+        var name: WorkloadName { wish.workload }
+        var isDoor: Bool { IdentityPattern.meshOwn.matches(name) }
+    }
+
+    private(set) var notes: [String] = []
+    private var steps: [Step] = []
+    /// Doors of ports that their workloads publish no more, or themselves.
+    private var formerDoors: [(name: WorkloadName, scope: OrderScope)] = []
+    /// None in a trial where nothing is kept yet.
+    private var hosts: [OrderScope: DomainHosts] = [:]
+    private let trustDomain: String?
+
+    /// Whether something is to come back after a reboot that wasn't before.
+    var isNew: Bool { steps.contains { $0.change == .new || $0.scope == .domain } }
+
+    /// - Parameters:
+    ///   - isTrial: nothing is started or changed for it.
+    ///   - hasGuests: others were just invited, and will take part.
+    init(
+        _ workloads: [AppliedWorkload], _ place: PlaceOptions, trustDomain: String?, isTrial: Bool,
+        hasGuests: Bool
+    ) throws {
+        self.trustDomain = trustDomain
+        if let runner = isTrial ? try RunnerClient.ofKept(place) : try RunnerClient.started(place) {
+            hosts[.host] = DomainHosts(own: runner)
+            hosts[.domain] = try DomainHosts(runner, begins: !isTrial, hasGuests: hasGuests)
+        }
+        // `OwnedNames` has refused the others, where the domain has them.
+        let names = workloads.map(\.wish.workload)
+        let operated = Set(names.filter { hosts[.domain]?.mayOperate($0) == true })
+        noteOwn(names.filter { !operated.contains($0) })
+        var shared: [WorkloadName: PlacementOrder.Subject] = [:]
+        if let domain = hosts[.domain], !operated.isEmpty {
+            try domain.waitUntilHeard()
+            let needed = workloads.filter { operated.contains($0.wish.workload) }.flatMap(\.wish.needs)
+            let sharing = try Sharing(operated.union(needed.map(\.workload)), with: domain)
+            if let name = sharing.doubles.first(where: operated.contains) {
+                throw Complaint(
+                    "this host keeps \(name) alone, beside the one that the domain runs; nothing was changed",
+                    fix: "end the one here first: mesh rm \(name)")
+            }
+            if isTrial { shared = sharing.subjects } else { try sharing.carryOut() }
+        }
+        for workload in Need.sorted(workloads, by: \.wish) {
+            let name = workload.wish.workload
+            let scope: OrderScope = operated.contains(name) ? .domain : .host
+            let parts = try AppliedPlaces.parts(of: workload, in: scope, place.paths)
+            for part in parts {
+                let former =
+                    try shared[part.wish.workload] ?? hosts[scope]?.order(of: part.wish.workload)?.subject
+                steps.append(try step(part, after: former, in: scope))
+            }
+            if parts.count == 1, try hosts[scope]?.order(of: name.door)?.wish != nil {
+                formerDoors.append((name.door, scope))
+            }
+        }
+    }
+
+    private mutating func noteOwn(_ names: [WorkloadName]) {
+        guard let domain = hosts[.domain], !names.isEmpty else { return }
+        notes.append(
+            domain.key == nil
+                ? "note: this host has no operator's key, and so keeps it alone; apply it on the one that invited it,"
+                    + " for any host to run it"
+                : "note: this host's operator's key isn't for \(names.map(\.description).joined(separator: ", ")),"
+                    + " which it keeps alone")
+    }
+
+    private func step(
+        _ applied: AppliedWorkload, after former: PlacementOrder.Subject?, in scope: OrderScope
+    ) throws -> Step {
+        var workload = applied
+        var (old, isStopped, turn): (Wish?, Bool, UInt64) = (nil, false, 0)
+        if case .run(let wish, let stopped, let last)? = former {
+            (old, isStopped, turn) = (wish, stopped, last)
+        }
+        if scope == .domain, let domain = hosts[.domain] {
+            try ExclusiveHome.settle(&workload.wish, former: old, domain)
+        }
+        let change = WishChange(from: old, to: workload, trustDomain: trustDomain)
+        return Step(
+            scope: scope, wish: workload.spec(continuing: change.needsStart ? nil : old), turn: turn,
+            change: change,
+            isSame: change == .none && !isStopped && old?.place == workload.wish.place)
+    }
+
+    func plan(_ outcomes: inout KeptOutcomes) {
+        for step in steps {
+            let isRolled = step.scope == .domain && step.change.needsStart && step.change != .new
+            let plan = step.change == .none && !step.isSame ? WishChange.new.plan : step.change.plan
+            outcomes.add(step.name, isRolled ? "would be changed, one by one" : plan)
+        }
+    }
+
+    // MARK: Carrying it out
+
+    func carryOut(_ outcomes: inout KeptOutcomes) throws {
+        for (door, scope) in formerDoors { try hosts[scope]?.send(.remove(door)) }
+        for (door, scope) in formerDoors { try hosts[scope]?.waitUntilEnded([door]) }
+        // A door begins once its workload has let go of the port.
+        for part in [steps.filter { !$0.isDoor }, steps.filter(\.isDoor)] {
+            let before = try processes()
+            // This host's own runner also starts again what has ended.
+            for step in part where !step.isSame || step.scope == .host {
+                try hosts[step.scope]?.send(.run(step.wish, isStopped: false, turn: step.turn))
+            }
+            for step in part {
+                if let hosts = hosts[step.scope] {
+                    try report(step, hosts, before[step.name] ?? [], &outcomes)
+                }
+            }
+        }
+    }
+
+    /// The launches that run on this host.
+    private func processes() throws(Complaint) -> [WorkloadName: Set<Int32>] {
+        var processes: [WorkloadName: Set<Int32>] = [:]
+        for kept in try hosts[.host]?.runner.list() ?? [] where kept.state == .running {
+            processes[kept.workload, default: []].insert(kept.process)
+        }
+        return processes
+    }
+
+    private func report(
+        _ step: Step, _ hosts: DomainHosts, _ before: Set<Int32>, _ outcomes: inout KeptOutcomes
+    ) throws {
+        let outcome = try wait(for: step, hosts)
+        guard case .runs(let instances) = outcome else {
+            let waits = step.wish.place.home.isEmpty ? nil : try WaitingWork.all(hosts, of: step.name).first
+            guard let waits, !waits.advice.isEmpty else { return outcomes.add(step.name, outcome, hosts) }
+            return outcomes.fail(
+                step.name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))
+        }
+        guard step.scope == .host else {
+            let prefix =
+                switch step.change {
+                case .new: ""
+                case .none where step.isSame: "nothing changed, and "
+                case .live(let keys): "took over \(keys.joined(separator: ", ")), and "
+                case .none, .kept, .restart: "was changed, and "
+                }
+            return outcomes.add(step.name, outcome, hosts, prefix: prefix)
+        }
+        if let next = try AppliedTimes.outcome(step.wish, hosts.runner) {
+            return outcomes.add(step.name, next, on: instances.hosts)
+        }
+        let goesOn = try !before.isDisjoint(with: processes()[step.name] ?? [])
+        switch step.change {
+        case .none where goesOn: outcomes.add(step.name, "runs, and nothing changed", on: instances.hosts)
+        case .live(let keys) where goesOn, .kept(let keys) where goesOn:
+            outcomes.add(step.name, "took over \(keys.joined(separator: ", "))", on: instances.hosts)
+        default:
+            let isAnew = !before.isEmpty && !instances.isEmpty
+            outcomes.add(step.name, outcome, hosts, prefix: isAnew ? "was started anew, and " : "")
+        }
+    }
+
+    /// A workload that must never run twice is only one host's to take: where that one can't, the next is named.
+    private func wait(for step: Step, _ hosts: DomainHosts) throws -> DomainHosts.Outcome {
+        var wish = step.wish
+        var refused: Set<String> = []
+        let isChange = step.change.needsStart && step.change != .new && step.scope == .domain
+        let version = step.isSame && step.scope == .domain ? nil : wish.version(turn: step.turn)
+        while true {
+            let outcome = try hosts.waitUntilPlaced(step.name, version: version, isChange: isChange)
+            let home = wish.place.home
+            guard case .failed = outcome, step.change == .new, !home.isEmpty,
+                try hosts.view().answers(to: step.name).contains(where: {
+                    $0.host == home && $0.verdict == .refuses
+                })
+            else { return outcome }
+            refused.insert(home)
+            guard let next = try? ExclusiveHome.choose(for: wish, hosts, but: refused),
+                !refused.contains(next)
+            else { return outcome }
+            wish.place.home = next
+            try hosts.send(.run(wish, isStopped: false, turn: step.turn))
+        }
+    }
+}
+
+extension Need {
+    /// Each behind those that it needs, and else as they were. So no host hears of a change before that of its needs.
+    static func sorted<Item>(_ items: [Item], by wish: (Item) -> Wish) -> [Item] {
+        var left = Dictionary(items.map { (wish($0).workload, $0) }) { first, _ in first }
+        var sorted: [Item] = []
+        for first in items {
+            // The way from `first`, with the needs of each that are still to be followed.
+            var way: [(item: Item, rest: [Need])] = []
+            var next: WorkloadName? = wish(first).workload
+            repeat {
+                if let name = next, let item = left.removeValue(forKey: name) {
+                    way.append((item, wish(item).needs.reversed()))
+                }
+                next = way.isEmpty ? nil : way[way.count - 1].rest.popLast()?.workload
+                if next == nil, let done = way.popLast() { sorted.append(done.item) }
+            } while !way.isEmpty
+        }
+        return sorted
+    }
+}

@@ -1,0 +1,81 @@
+// The work of a host that joins another domain. Its identities change, so it ends first. Afterwards it starts again,
+// unless the domain has the name.
+
+import Primitives
+import SidecarProtocol
+
+struct JoiningWork {
+    private let place: PlaceOptions
+    /// All that this host runs by orders of its own, mesh's own workloads included.
+    let managed: [WorkloadName]
+    private var stopped: [WorkloadName] = []
+
+    init(_ place: PlaceOptions) throws {
+        self.place = place
+        let works = try RunnerClient.ofKept(place).map { try DomainHosts(own: $0).placed().works } ?? []
+        managed = works.filter(\.isWanted).map(\.workload)
+    }
+
+    mutating func stop() throws {
+        let names = managed.filter { !IdentityPattern.meshOwn.matches($0) }
+        guard !names.isEmpty else { return }
+        let list = names.map(\.description).joined(separator: ", ")
+        StandardError.write(
+            "mesh: ending \(list) for the change of identities; mesh restart brings back what stays stopped\n"
+        )
+        stopped = names
+        let own = DomainHosts(own: try RunnerClient.started(place))
+        var outcomes = KeptOutcomes()
+        try OrderChange.stop.carryOut(names, own, &outcomes)
+        try own.waitUntilEnded(managed)
+    }
+
+    /// - Returns: lines for the person who joins.
+    mutating func resume() -> String {
+        guard !stopped.isEmpty else { return "" }
+        defer { stopped = [] }
+        do {
+            let own = DomainHosts(own: try RunnerClient.started(place))
+            let taken = try OwnedNames.ofDomain(own.runner)
+            var (outcomes, names) = (KeptOutcomes(), [WorkloadName]())
+            for name in stopped {
+                if let (why, fix) = try obstacle(to: name, taken, own) {
+                    outcomes.fail(name, "stays stopped: \(why)", fix: fix)
+                } else {
+                    names.append(name)
+                }
+            }
+            try OrderChange.restart.carryOut(names, own, &outcomes)
+            let answer = outcomes.answer(json: false)
+            return answer.text + answer.warning
+        } catch {
+            return Table.visible("mesh: this host's work stays stopped: \(error)") + "\n"
+        }
+    }
+
+    private func obstacle(
+        to name: WorkloadName, _ taken: Set<WorkloadName>?, _ own: DomainHosts
+    ) throws -> (why: String, fix: String)? {
+        if taken?.contains(name) == true {
+            return (
+                "the domain has a workload of that name",
+                "mesh rm \(name) forgets this host's; its volumes stay"
+            )
+        }
+        if let permitted = try TrustFiles(place.paths)?.issuer?.contents.names,
+            !permitted.contains(where: { $0.matches(name) })
+        {
+            return (
+                "this host wasn't invited to run it",
+                "join anew by a code that permits it: mesh invite --may-run"
+            )
+        }
+        guard taken == nil, let wish = try own.order(of: name)?.wish, ExclusiveHome.isNeeded(by: wish) else {
+            return nil
+        }
+        return (
+            "it must never run twice, and the domain isn't heard yet",
+            "look at mesh ps --wide, and then mesh restart \(name)"
+        )
+    }
+}

@@ -1,0 +1,117 @@
+// A change of the orders about some workloads, wherever those run: their end, another start, or the way back.
+
+import Placement
+import Primitives
+import SidecarProtocol
+
+enum OrderChange {
+    case stop, restart, remove, rollback
+
+    /// Orders of one mesh apply lie no further apart.
+    private static let togetherSpan = MonotonicTime.Span.seconds(5)
+
+    func run(_ subjects: KeptNames, _ options: ReportOptions) throws -> Answer {
+        guard let runner = try RunnerClient.ofKept(options.place) else {
+            throw Complaint("nothing is kept here", fix: "mesh apply FILE keeps a program running")
+        }
+        let (own, domain) = (DomainHosts(own: runner), try DomainHosts(runner))
+        let (ownWorks, works) = (try own.placed().works, try domain?.placed().works ?? [])
+        let sources = Dictionary((works + ownWorks).map { ($0.workload, $0.source) }) { $1 }
+        let (ownNames, names) = (Set(ownWorks.map(\.workload)), Set(works.map(\.workload)))
+        // The last of them go on where the domain runs them.
+        var (alone, placed, left): ([WorkloadName], [WorkloadName], [WorkloadName]) = ([], [], [])
+        for text in subjects.names {
+            // In a domain a name alone is that of the default namespace first.
+            let exact = domain == nil ? nil : sources.keys.first { $0.description == "default/\(text)" }
+            let found =
+                try exact.map { [$0] }
+                ?? KeptNames.workloads([text], among: sources)
+                .filter { !alone.contains($0) && !placed.contains($0) }
+            // One that this host keeps beside the domain's is ended first, and never started again.
+            let here = found.filter { ownNames.contains($0) && (isEnd || !names.contains($0)) }
+            let others = found.filter { !here.contains($0) }
+            alone += here
+            left += here.filter(names.contains)
+            // Of a file or a pattern, those that this host may end.
+            if here.isEmpty || others.allSatisfy({ domain?.mayOperate($0) == true }) {
+                placed += others
+            } else {
+                left += others
+            }
+        }
+        var outcomes = KeptOutcomes()
+        try carryOut(alone, own, isGroup: alone.count > subjects.names.count, &outcomes)
+        if let domain, !placed.isEmpty {
+            try domain.waitUntilHeard()
+            try carryOut(placed, domain, isGroup: placed.count > subjects.names.count, &outcomes)
+        }
+        var answer = outcomes.answer(json: options.json)
+        answer.warning += left.map { "note: \($0) goes on where the domain runs it\n" }.joined()
+        return answer
+    }
+
+    private var isEnd: Bool { self == .stop || self == .remove }
+
+    /// All are told before any is waited for.
+    ///
+    /// - Parameter isGroup: a file or a pattern has named them, so that some may have nothing to go back to.
+    func carryOut(
+        _ names: [WorkloadName], _ hosts: DomainHosts, isGroup: Bool = false, _ outcomes: inout KeptOutcomes
+    ) throws {
+        let specs = try names.compactMap { try hosts.order(of: $0)?.wish }
+        var sent: [WorkloadName] = []
+        for name in Need.sorted(specs, by: { $0 }).map(\.workload) {
+            if try self == .rollback ? goBack(name, hosts) : send(name, hosts) {
+                sent.append(name)
+            } else if isGroup {
+                outcomes.add(name, "was never changed")
+            } else {
+                outcomes.fail(name, "was never changed", fix: "there is nothing to go back to")
+            }
+        }
+        guard !isEnd else {
+            try hosts.waitUntilEnded(sent + sent.map(\.door))
+            for name in names { outcomes.add(name, self == .stop ? "has ended" : "is removed") }
+            return
+        }
+        for name in sent {
+            var outcome = try hosts.waitUntilPlaced(name)
+            // A scheduled run that was asked for.
+            if case .runs(let instances) = outcome,
+                let ended = instances.first(where: { $0.claim.signs.contains(.ended) })
+            {
+                outcome = .failed(try hosts.wording(ofFailed: ended), fix: "see mesh ps, and its output")
+            }
+            outcomes.add(name, outcome, hosts, prefix: self == .rollback ? "is as before, and " : "")
+            if try hosts.order(of: name.door)?.wish != nil {
+                outcomes.add(name.door, try hosts.waitUntilPlaced(name.door), hosts)
+            }
+        }
+    }
+
+    private func send(_ name: WorkloadName, _ hosts: DomainHosts) throws -> Bool {
+        // Its door goes with it, and comes back with it.
+        for part in [name.door, name] {
+            guard case .run(let wish, _, let turn)? = try hosts.order(of: part)?.subject else { continue }
+            let next = self == .restart && part == name ? turn + 1 : turn
+            try hosts.send(self == .remove ? .remove(part) : .run(wish, isStopped: self == .stop, turn: next))
+        }
+        return true
+    }
+
+    /// False where there is no former spec.
+    private func goBack(_ name: WorkloadName, _ hosts: DomainHosts) throws -> Bool {
+        guard let last = try hosts.order(of: name), case .run(let current, _, let turn) = last.subject,
+            var wish = try hosts.order(of: name, former: true)?.wish
+        else { return false }
+        // Its door, where that was changed with it.
+        if let door = try hosts.order(of: name.door), door.issuedAt + OrderChange.togetherSpan > last.issuedAt
+        {
+            try hosts.send(try hosts.order(of: name.door, former: true)?.subject ?? .remove(name.door))
+        }
+        // One that must never run twice goes back where it is.
+        wish.place.home = current.place.home
+        try hosts.send(.run(wish, isStopped: false, turn: turn))
+        return true
+    }
+}

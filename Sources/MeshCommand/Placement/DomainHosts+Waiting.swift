@@ -1,0 +1,101 @@
+// Waiting until the hosts have followed an order, or until it is clear that they won't.
+
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+extension DomainHosts {
+    enum Outcome {
+        case runs([PlacedInstance])
+        case failed(String, fix: String)
+    }
+
+    /// A wait that takes longer is told, with its reason.
+    private static let silentMilliseconds = 2_000
+    /// The time that other hosts have to answer an order, before their answers count.
+    private static let answerMilliseconds = 1_500
+
+    /// - Parameters:
+    ///   - version: that of the order which was sent; nil for the one that holds now.
+    ///   - isChange: one instance has to show that the new version works.
+    func waitUntilPlaced(
+        _ name: WorkloadName, version: UInt64? = nil, isChange: Bool = false
+    ) throws(Complaint) -> Outcome {
+        let begin = monotonicMilliseconds()
+        var (version, isTold) = (version, false)
+        while true {
+            let asked = monotonicMilliseconds()
+            let view = try view()
+            version = version ?? view.wishes[name]?.version
+            guard let wish = view.wishes[name], wish.version == version else {
+                let what = view.wishes[name] == nil ? "removed" : "changed"
+                return .failed(
+                    "was \(what) meanwhile by another command", fix: "see mesh ps, and apply it again")
+            }
+            let progress = view.progress(of: name, in: scope, isChange: isChange)
+            if progress.state == .done { return .runs(progress.running) }
+            let holdup = try progress.holdup.map { (holdup) throws(Complaint) in try resolved(holdup) }
+            let span = monotonicMilliseconds() - begin
+            if scope == .host || span > DomainHosts.answerMilliseconds,
+                let failure = try failure(of: name, progress, holdup, view)
+            {
+                return failure
+            }
+            if span > DomainHosts.silentMilliseconds, !isTold, holdup != nil || scope == .domain {
+                isTold = true
+                let says = try holdup.map { (holdup) throws(Complaint) in "waits " + (try wording(of: holdup))
+                }
+                StandardError.write("mesh: \(name) \(Table.visible(says ?? "is being started"))\n")
+            }
+            // The runner has other things to do in a large domain.
+            usleep(UInt32(clamping: min(200, max(10, monotonicMilliseconds() - asked)) * 1_000))
+        }
+    }
+
+    /// Until no living host has an instance of these.
+    func waitUntilEnded(_ names: [WorkloadName]) throws(Complaint) {
+        while try all().contains(where: { host in
+            host.isAlive && host.sheet.claims.keys.contains { names.contains($0.workload) }
+        }) {
+            usleep(10_000)
+        }
+    }
+
+    private func failure(
+        of name: WorkloadName, _ progress: Progress, _ holdup: Holdup?, _ view: HostPlacer
+    ) throws(Complaint) -> Outcome? {
+        let fix = scope == .host ? "see mesh ps, and its output" : "see mesh why \(name)"
+        var reasons = view.answers(to: name).map { "\($0.host) \($0.wording)" }.joined(separator: "; ")
+        switch progress.state {
+        case .failed(let instance):
+            let state = try wording(ofFailed: instance)
+            let rest =
+                progress.former.isEmpty
+                ? "" : "; \(progress.former.count) of \(progress.wanted) run as before"
+            guard scope == .domain else { return .failed(state + rest, fix: fix) }
+            reasons = "\(instance.slot) on \(instance.host) \(state)"
+        case .refused: break
+        case .done, .underWay:
+            guard let holdup, holdup.isStuck else { return nil }
+            return .failed("waits \(try wording(of: holdup))", fix: fix)
+        }
+        let rest =
+            progress.former.isEmpty ? "" : " by the new version, and \(progress.former.count) as before"
+        return .failed(
+            "\(progress.running.count) of \(progress.wanted) instances run\(rest): \(reasons)", fix: fix)
+    }
+
+    /// One of this host's own workloads may need one of the domain's.
+    func resolved(_ holdup: Holdup) throws(Complaint) -> Holdup {
+        guard scope == .host, case .need(let need, .unknown) = holdup, let domain = try? DomainHosts(runner)
+        else {
+            return holdup
+        }
+        return .need(need, try domain.view().state(of: need, in: .domain))
+    }
+}
+
+extension [PlacedInstance] {
+    var hosts: [String] { Set(map(\.host)).sorted() }
+}

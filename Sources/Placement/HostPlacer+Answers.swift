@@ -1,0 +1,99 @@
+// Each host's answer to a workload: it runs it, could, or why not. `mesh` puts them into words.
+
+import Primitives
+import SidecarProtocol
+
+package struct HostAnswer: Hashable, Sendable {
+    /// A rule that keeps a workload off a host.
+    package enum Obstacle: Hashable, Sendable {
+        case duty(HostSheet.Duty)
+        /// It must not run twice, and has this host.
+        case home(String)
+        case condition(PlaceSettings.Condition)
+        case volume(String, on: [String])
+    }
+
+    package enum Verdict: Hashable, Sendable {
+        case silent
+        case runs([Slot])
+        /// One of these isn't ready yet.
+        case starts([Slot])
+        /// See `refusal`.
+        case refuses
+        /// It is the workload's home, and begins once the workload has ended on this other host.
+        case follows(String, isAlive: Bool)
+        case barred(Obstacle)
+        case could
+    }
+
+    package let host: String
+    package let verdict: Verdict
+    /// Of the newest version.
+    package let refusal: HostSheet.Refusal?
+    package let waits: [BudgetWait]
+
+    package var isStarting: Bool { if case .starts = verdict { true } else { false } }
+    /// Whether it has none of the instances, and may yet take one.
+    package var isCandidate: Bool {
+        if case .follows(_, let isAlive) = verdict { isAlive } else { verdict == .could }
+    }
+    /// Whether it has an instance, or may yet take one.
+    package var isWilling: Bool {
+        if case .runs = verdict { true } else { isStarting || isCandidate }
+    }
+}
+
+extension HostPlacer {
+    /// A placer that knows all that a runner has told. It answers questions, and decides nothing.
+    package init(viewing list: PlacedList, _ hosts: [(sheet: HostSheet, isAlive: Bool)]) {
+        let (past, now) = (MonotonicTime(nanoseconds: 0), MonotonicTime(nanoseconds: 0) + .seconds(86_400))
+        self.init(host: list.host, begun: 0)
+        for work in list.works { knowledge.take(PlacedWish(work)) }
+        for (status, isAlive) in hosts {
+            guard status.host != list.host else {
+                sheet = status
+                continue
+            }
+            knowledge.take(status, at: past)
+            if isAlive { _ = knowledge.hear(status.host, beat: 1, [:], at: now) }
+        }
+        knowledge.noteLiving(at: now)
+        settleCounts(isNewcomer: true, at: now)
+    }
+
+    /// By the last decision's knowledge of which hosts live.
+    package func answers(to name: WorkloadName) -> [HostAnswer] {
+        guard let wish = wishes[name] else { return [] }
+        return (others + [sheet]).sorted { $0.host < $1.host }.map { host in
+            guard isLiving(host.host) else {
+                return HostAnswer(host: host.host, verdict: .silent, refusal: nil, waits: [])
+            }
+            let slots = host.claims.keys.filter { $0.workload == name }.sorted()
+            let refusal = host.refusals[name].flatMap { $0.version == wish.version ? $0 : nil }
+            let verdict: HostAnswer.Verdict =
+                if slots.contains(where: { host.claims[$0]?.standing == .starting }) {
+                    .starts(slots)
+                } else if !slots.isEmpty {
+                    .runs(slots)
+                } else {
+                    refusal == nil ? chance(of: host, wish) : .refuses
+                }
+            return HostAnswer(
+                host: host.host, verdict: verdict, refusal: refusal,
+                waits: slots.compactMap { budgetWait(of: $0, on: host.host) })
+        }
+    }
+
+    func isLiving(_ host: String) -> Bool { host == sheet.host || knowledge.living.contains(host) }
+
+    private func chance(of host: HostSheet, _ wish: PlacedWish) -> HostAnswer.Verdict {
+        if host.host == wish.place.home,
+            let last = (others + [sheet]).first(where: { other in
+                other.claims.contains { $0.key.workload == wish.workload }
+            })
+        {
+            return .follows(last.host, isAlive: isLiving(last.host))
+        }
+        return obstacle(host, wish).map { .barred($0) } ?? .could
+    }
+}

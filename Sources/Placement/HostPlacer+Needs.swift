@@ -1,0 +1,60 @@
+// The needs of a workload: other workloads that have to be started, healthy or completed before it starts.
+//
+// A first start waits for them in any case. Later starts and changes do unless the needed workload is lost with its host.
+// An instance that takes a lost one's place doesn't wait. A running program goes on, whatever becomes of the others.
+
+import Primitives
+import SidecarProtocol
+
+extension HostPlacer {
+    /// - Parameter byNewest: instances of a former version don't count. They never do for `completed`.
+    package func isMet(_ need: Need, byNewest: Bool = false) -> Bool {
+        guard let needed = wishes[need.workload], !needed.isRemoved else { return metNeeds.contains(need) }
+        return instances(of: needed).contains { instance in
+            let claim = instance.claim
+            guard claim.signs.meets(need.condition) else { return false }
+            if byNewest || need.condition == .completed, claim.version != needed.version { return false }
+            // A status that is known from the disk alone may be long out of date.
+            return claim.standing == .completed || !knowledge.absent.contains(instance.host)
+        }
+    }
+
+    /// The first need that a later start, or a change, waits for.
+    func awaitedNeed(of wish: PlacedWish, byNewest: Bool = false) -> Need? {
+        wish.needs.first { !isMet($0, byNewest: byNewest) && !isLost($0.workload) }
+    }
+
+    /// Whether it is to run, and no living host has it or can take it.
+    func isLost(_ name: WorkloadName) -> Bool {
+        guard let wish = wishes[name], wish.count > 0, instances(of: wish).isEmpty else { return false }
+        return !isPlaceable(Slot(name), wish)
+    }
+
+    mutating func holdForNeeds() {
+        replacements = replacements.filter { sheet.claims[$0]?.signs.isEmpty == true }
+        var waits: [WorkloadName: Bool] = [:]
+        held = []
+        for slot in sheet.claims.keys where !replacements.contains(slot) {
+            guard let wish = wishes[slot.workload], !wish.needs.isEmpty else { continue }
+            let isHeld = waits[slot.workload] ?? (awaitedNeed(of: wish) != nil)
+            waits[slot.workload] = isHeld
+            if isHeld { held.insert(slot) }
+        }
+    }
+
+    /// Its instances on all hosts, but for those that were told to end.
+    func instances(of wish: PlacedWish) -> [PlacedInstance] {
+        (0..<max(1, wish.count)).flatMap { number -> [PlacedInstance] in
+            let slot = Slot(wish.workload, number)
+            return holders(of: slot).compactMap { host in
+                claim(of: slot, by: host).map { PlacedInstance(slot: slot, host: host, claim: $0) }
+            }
+        }
+    }
+}
+
+package struct PlacedInstance: Hashable, Sendable {
+    package let slot: Slot
+    package let host: String
+    package let claim: HostSheet.Claim
+}

@@ -1,0 +1,164 @@
+// How far a workload has come towards its order, and what holds it up. `mesh apply` waits by it, and `mesh ps` explains.
+
+import Primitives
+import SidecarProtocol
+
+/// The reason why an instance isn't started or changed yet.
+package enum Holdup: Hashable, Sendable {
+    /// The state of a needed workload.
+    package enum Needed: Hashable, Sendable {
+        /// No order names it.
+        case unknown
+        case stopped
+        /// It needs the waiting one.
+        case circular
+        case waits(isStuck: Bool)
+        /// No living host has it, or can take it.
+        case lost
+        /// Nil before a host has it.
+        case instance(PlacedInstance?, isStuck: Bool)
+    }
+
+    case need(Need, Needed)
+    /// An instance of the new version has yet to show that it works.
+    case trial(PlacedInstance, hasFailed: Bool)
+    case budget(BudgetWait)
+
+    /// Whether it won't pass by itself, as far as can be seen now.
+    package var isStuck: Bool {
+        switch self {
+        case .need(_, .waits(let isStuck)), .need(_, .instance(_, let isStuck)), .trial(_, let isStuck):
+            isStuck
+        case .need: true
+        case .budget: false
+        }
+    }
+}
+
+package struct Progress: Sendable {
+    package enum State: Hashable, Sendable {
+        case done
+        case underWay
+        /// An instance of the newest version has ended, or is unhealthy.
+        case failed(PlacedInstance)
+        /// No host will run the rest, for the reasons in their answers.
+        case refused
+    }
+
+    package var state = State.underWay
+    package var wanted = 0
+    /// Instances that run by the newest version, or have completed.
+    package var running: [PlacedInstance] = []
+    /// Instances that serve on by a former version.
+    package var former: [PlacedInstance] = []
+    package var holdup: Holdup?
+}
+
+extension HostPlacer {
+    /// A domain gives a program several tries, on several hosts, and counts it once it is ready. For a host's own orders a
+    /// program counts once it runs, and its first end is a failure.
+    ///
+    /// - Parameter isChange: one instance has to have shown that the version works.
+    package func progress(of name: WorkloadName, in scope: OrderScope, isChange: Bool = false) -> Progress {
+        var progress = Progress()
+        guard let wish = wishes[name] else { return progress }
+        let all = lastingInstances(of: wish)
+        let newest = all.filter { $0.claim.version == wish.version }
+        progress.wanted = wish.isForEachHost ? max(1, all.count) : Int(wish.count)
+        progress.running = newest.filter { instance in
+            instance.claim.signs.contains(.settled) && (scope == .host || instance.claim.isServing)
+        }
+        progress.former = all.filter { $0.claim.version != wish.version && $0.claim.standing != .starting }
+        if Set(progress.running.map(\.slot)).count >= Int(wish.count),
+            progress.running.count >= progress.wanted,
+            !isChange || progress.running.isEmpty || progress.running.contains(where: { !$0.claim.isOnTrial })
+        {
+            progress.state = .done
+            return progress
+        }
+        progress.holdup = holdup(of: name, in: scope)
+        if let failed = newest.first(where: { hasFailed($0, in: scope) }) {
+            progress.state = .failed(failed)
+        } else if isRefused(name, isClaimed: all.count >= progress.wanted) {
+            progress.state = .refused
+        }
+        return progress
+    }
+
+    /// Nil where nothing of the workload waits.
+    package func holdup(of name: WorkloadName, in scope: OrderScope) -> Holdup? {
+        guard let wish = wishes[name], wish.count > 0 || wish.isForEachHost else { return nil }
+        if let need = needHoldup(of: wish, in: scope, before: []) { return need }
+        let all = instances(of: wish)
+        let former = all.filter { $0.claim.version != wish.version }
+        guard !former.isEmpty else { return nil }
+        if let tried = all.first(where: { $0.claim.version == wish.version && !$0.claim.isProved }) {
+            return .trial(tried, hasFailed: hasFailed(tried, in: scope))
+        }
+        return former.lazy.compactMap { budgetWait(of: $0.slot, on: $0.host) }.first.map { .budget($0) }
+    }
+
+    /// Its slots that no host has.
+    package func unassigned(of name: WorkloadName) -> [Slot] {
+        guard let wish = wishes[name] else { return [] }
+        return (0..<(wish.isForEachHost ? 1 : wish.count)).map { Slot(name, $0) }.filter { slot in
+            sheet.claims[slot] == nil && holders(of: slot).isEmpty
+        }
+    }
+
+    /// Without those that are to go to another host.
+    private func lastingInstances(of wish: PlacedWish) -> [PlacedInstance] {
+        guard wish.count > 0 || wish.isForEachHost else { return [] }
+        let hasOpenHost = livingHosts.contains { $0.duty == .open }
+        let hosts = livingHosts.filter { host in
+            (host.duty != .drained || !hasOpenHost) && wish.place.conditions.allSatisfy(host.meets)
+        }.map(\.host)
+        return instances(of: wish).filter { hosts.contains($0.host) || $0.claim.standing == .completed }
+    }
+
+    private func hasFailed(_ instance: PlacedInstance, in scope: OrderScope) -> Bool {
+        instance.claim.signs.contains(.unhealthy) || scope == .host && instance.claim.signs.contains(.ended)
+    }
+
+    private func isRefused(_ name: WorkloadName, isClaimed: Bool) -> Bool {
+        let answers = answers(to: name)
+        let isTried = answers.contains(where: \.isStarting)
+        func has(_ kind: HostSheet.Refusal.Kind) -> Bool { answers.contains { $0.refusal?.kind == kind } }
+        if isClaimed { return has(.failing) || has(.failed) && !isTried }
+        return !isTried && !answers.contains(where: \.isCandidate)
+    }
+
+    /// - Parameter before: the workloads that wait for this one.
+    private func needHoldup(of wish: PlacedWish, in scope: OrderScope, before: Set<WorkloadName>) -> Holdup? {
+        guard !wish.needs.isEmpty else { return nil }
+        let all = instances(of: wish)
+        let need: Need?
+        if all.count < max(1, Int(wish.count)) {
+            need = wish.needs.first { !isMet($0) }
+        } else if all.contains(where: { $0.claim.version != wish.version }) {
+            need = awaitedNeed(of: wish, byNewest: true)
+        } else {
+            need = all.allSatisfy { $0.claim.signs.contains(.started) } ? nil : awaitedNeed(of: wish)
+        }
+        return need.map { .need($0, state(of: $0, in: scope, before: before.union([wish.workload]))) }
+    }
+
+    package func state(of need: Need, in scope: OrderScope, before: Set<WorkloadName> = []) -> Holdup.Needed {
+        guard let needed = wishes[need.workload], !needed.isRemoved else { return .unknown }
+        guard !before.contains(need.workload) else { return .circular }
+        guard needed.count > 0 || needed.isForEachHost else { return .stopped }
+        if let other = needHoldup(of: needed, in: scope, before: before) {
+            return .waits(isStuck: other.isStuck)
+        }
+        if isLost(need.workload) { return .lost }
+        guard let instance = instances(of: needed).first(where: { $0.claim.version == needed.version }) else {
+            return .instance(nil, isStuck: false)
+        }
+        let isOver = instance.claim.standing == .completed || isRefused(need.workload, isClaimed: true)
+        // A check says nothing of a program that is needed to complete.
+        let isIll =
+            hasFailed(instance, in: scope)
+            && (need.condition == .healthy || instance.claim.signs.contains(.ended))
+        return .instance(instance, isStuck: isOver || isIll)
+    }
+}

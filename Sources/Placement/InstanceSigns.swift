@@ -1,0 +1,42 @@
+// The details of an instance's state, by which needs are met and `mesh apply` knows how far it has come.
+
+import Primitives
+import SidecarProtocol
+
+package struct InstanceSigns: OptionSet, Hashable, Sendable {
+    package let rawValue: UInt64
+
+    package init(rawValue: UInt64) { self.rawValue = rawValue }
+
+    /// Its program runs, or has run to its end.
+    package static let started = InstanceSigns(rawValue: 1)
+    /// Its check says so, or it has none and is ready.
+    package static let healthy = InstanceSigns(rawValue: 2)
+    /// Its last run ended with exit code 0.
+    package static let succeeded = InstanceSigns(rawValue: 4)
+    /// It follows its spec, and didn't end at once.
+    package static let settled = InstanceSigns(rawValue: 8)
+    /// It has ended, which it wasn't to do.
+    package static let ended = InstanceSigns(rawValue: 16)
+    package static let unhealthy = InstanceSigns(rawValue: 32)
+
+    package static let ready: InstanceSigns = [.started, .healthy, .settled]
+    package static let completed: InstanceSigns = [.started, .succeeded, .settled]
+
+    /// The usual ones, which hosts leave out of their status; hosts of earlier releases state none.
+    init(usualFor standing: HostSheet.Claim.Standing) {
+        switch standing {
+        case .ready, .leaving: self = .ready
+        case .completed: self = .completed
+        case .starting, .ending: self = []
+        }
+    }
+
+    func meets(_ condition: Need.Condition) -> Bool {
+        switch condition {
+        case .started: contains(.started)
+        case .healthy: contains(.healthy)
+        case .completed: contains(.succeeded)
+        }
+    }
+}

@@ -1,0 +1,81 @@
+// The facts that a host of a domain tells the others: its volumes and keys, and why it can't run a workload.
+
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+extension Placing {
+    func domainFacts(_ keeper: Keeper, _ uses: VolumeUses, at now: MonotonicTime) -> HostPlacer.Facts {
+        if let due = store?.looksAt, due <= now { look(at: now) }
+        var facts = facts
+        for name in ownNames { facts.obstacles[name] = "it runs one of its own by that name" }
+        facts.details.own = ownNames.filter { !IdentityPattern.meshOwn.matches($0) }
+        // A volume is there with the first start of its workload.
+        for entry in keeper.kept.values where entry.placement.scope == .domain && entry.isWanted {
+            facts.volumes.formUnion(entry.wish.volumes)
+        }
+        let running = keeper.kept.values.filter { $0.phase.process != nil }
+        facts.details.volumeTimes = uses.times(
+            of: facts.volumes, inUse: Set(running.flatMap(\.wish.volumes)))
+        // Others hear at once of its instances, and that it lives; it decides once it has heard them.
+        facts.isNewcomer = !isHeard(at: now)
+        return facts
+    }
+
+    /// Programs may have been installed or removed.
+    private func look(at now: MonotonicTime) {
+        store?.looksAt = now + Limits.obstacleSpan
+        facts.details.operates = Placing.operatedNames(paths)
+        let folder = paths.volumesFolder
+        facts.volumes = Set(
+            OwnFile.list(folder).flatMap { space in
+                OwnFile.list("\(folder)/\(space)").map { "\(space)/\($0)" }
+            })
+        for wish in orders.values.compactMap(\.order.wish) {
+            facts.obstacles[wish.workload] = obstacle(to: wish)
+        }
+    }
+
+    /// Why this host can't run it, whatever room it has.
+    func obstacle(to wish: Wish) -> String? {
+        guard names.contains(where: { $0.matches(wish.workload) }) else {
+            return "it wasn't invited to run \(wish.workload) (mesh invite --may-run)"
+        }
+        for path in wish.paths where access(path.hasPrefix("/") ? path : "\(wish.folder)/\(path)", F_OK) != 0
+        {
+            return "\(path) isn't there"
+        }
+        if let address = PublishedAddresses.missing(for: wish) { return "it has no address \(address)" }
+        // mesh's own programs lie beside this one.
+        guard !wish.programs.isEmpty, !IdentityPattern.meshOwn.matches(wish.workload) else { return nil }
+        guard access(wish.folder, X_OK) == 0 else { return "the folder \(wish.folder) isn't there" }
+        let search = wish.surroundings.last { $0.hasPrefix("PATH=") }?.dropFirst(5) ?? "/usr/bin:/bin"
+        for program in wish.programs {
+            let places =
+                program.contains("/")
+                ? [program.hasPrefix("/") ? program : "\(wish.folder)/\(program)"]
+                : search.split(separator: ":").map { "\($0)/\(program)" }
+            guard places.contains(where: { access($0, X_OK) == 0 }) else {
+                return "the program \(program) isn't there"
+            }
+        }
+        return nil
+    }
+
+    /// Names that an operator's key on this host may place.
+    private static func operatedNames(_ paths: MeshPaths) -> [String] {
+        if access(paths.rootKeyFile, F_OK) == 0 {
+            return [IdentityPattern(namespace: .any, name: .any).description]
+        }
+        let bytes = OwnFile.read(paths.placementCertificateFile, atMost: Limits.certificateBytesMaximum + 1)
+        guard let bytes, let certificate = try? Certificate(canonical: bytes), certificate.kind == .placement
+        else { return [] }
+        return certificate.contents.names.map(\.description)
+    }
+}
+
+extension Limits {
+    /// How often a host looks whether it has the programs and files that specs name.
+    static let obstacleSpan = MonotonicTime.Span.seconds(10)
+}

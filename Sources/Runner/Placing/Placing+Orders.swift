@@ -1,0 +1,202 @@
+// Orders on their way to the placer: from `mesh`, from the disk, and from the domain's store.
+
+import Placement
+import Primitives
+import SidecarProtocol
+
+extension Placing {
+    func order(of name: WorkloadName) -> PlacementOrder? { orders[PlacementOrder.key(of: name)]?.order }
+
+    /// Of all orders that hold or held before, by their keys in the store.
+    func order(after key: String) -> (key: String, value: [UInt8])? {
+        allKeys.filter { $0 > key }.min().flatMap { next in bytes(of: next).map { (next, $0) } }
+    }
+
+    var allKeys: [String] { orders.keys + formerOrders.keys.map { PlacementOrder.formerPrefix + $0 } }
+
+    func bytes(of key: String) -> [UInt8]? {
+        guard key.hasPrefix(PlacementOrder.formerPrefix) else { return orders[key]?.bytes }
+        return formerOrders[String(key.dropFirst(PlacementOrder.formerPrefix.count))]
+    }
+
+    // MARK: From mesh
+
+    @discardableResult
+    func accept(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) -> PlacementOrder {
+        var order = try read(bytes)
+        // The host's name may change, and the orders of its own go on.
+        if scope == .host, case .host(_, let duty, let labels) = order.subject {
+            order.subject = .host("", duty: duty, labels: labels)
+        }
+        let known = orders[order.key]
+        let isChange = known.map { order.changesSpec(of: $0.order) } ?? false
+        if let known, scope == .domain, known.order.issuedAt >= order.issuedAt {
+            throw RunnerFailure("another host has just changed it", fix: "see mesh ps --wide, and try again")
+        }
+        // A stop then differs in one byte.
+        if let known, scope == .host, !isChange { order.issuedAt = known.order.issuedAt }
+        let bytes = scope == .host ? order.unsigned() : bytes
+        switch order.subject {
+        case .remove(let name) where scope == .host:
+            forget(name)
+            follow(order, isNew: true)
+            return order
+        case .run(_, false, _), .host: try files.save(bytes, as: order.key)
+        case .run, .remove: files.saveSoon(bytes, as: order.key, at: now)
+        }
+        if let known, isChange { keepFormer(known.bytes, of: order.key, at: now) }
+        store?.write(order.key, bytes)
+        orders[order.key] = (order, bytes)
+        follow(order, isNew: true)
+        return order
+    }
+
+    /// The former order as it was, signed by another key.
+    func acceptFormer(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) {
+        keepFormer(bytes, of: try read(bytes).key, at: now)
+    }
+
+    private func keepFormer(_ bytes: [UInt8], of key: String, at now: MonotonicTime) {
+        formerOrders[key] = bytes
+        files.saveSoon(bytes, as: PlacementOrder.formerPrefix + key, isSynced: false, at: now)
+        store?.write(PlacementOrder.formerPrefix + key, bytes)
+    }
+
+    /// The domain has taken one of this host's own workloads over.
+    func release(_ name: WorkloadName) {
+        forget(name)
+        placer.release(name)
+        isOutdated = true
+    }
+
+    private func forget(_ name: WorkloadName) {
+        let key = PlacementOrder.key(of: name)
+        (orders[key], formerOrders[key], works[name]) = (nil, nil, nil)
+        files.remove(key)
+        files.remove(PlacementOrder.formerPrefix + key)
+    }
+
+    // MARK: From the disk, and from other hosts
+
+    func loadOrders(_ log: (String) -> Void) {
+        for (key, bytes) in files.load() {
+            if scope == .domain, let other = PlacementOrder(accepted: bytes)?.domain,
+                let own = try? bundle().id, other != own
+            {
+                // Of a domain that this host has left.
+                files.remove(key)
+            } else if key.hasPrefix(PlacementOrder.formerPrefix) {
+                formerOrders[String(key.dropFirst(PlacementOrder.formerPrefix.count))] = bytes
+            } else {
+                do throws(RunnerFailure) { take(try read(bytes), bytes) } catch {
+                    log("\(paths.orderFile(key, scope)) isn't followed: \(error)")
+                }
+            }
+        }
+    }
+
+    /// The order for an instance that was found without one: an earlier release kept it, or the orders' folder is lost.
+    func restore(_ wish: Wish, isStopped: Bool, at now: MonotonicTime) {
+        let order = PlacementOrder(
+            domain: nil, issuedAt: Runner.wall(), subject: .run(wish, isStopped: isStopped, turn: 0))
+        files.saveSoon(order.unsigned(), as: order.key, at: now)
+        take(order, order.unsigned())
+    }
+
+    /// Other hosts have them too, and so none waits for the disk.
+    func hear(order bytes: [UInt8], under key: String, at now: MonotonicTime) throws(RunnerFailure) {
+        guard bytes != self.bytes(of: key) else { return }
+        if key.hasPrefix(PlacementOrder.formerPrefix) {
+            let order = try read(bytes)
+            formerOrders[order.key] = bytes
+            return files.saveSoon(
+                bytes, as: PlacementOrder.formerPrefix + order.key, isSynced: false, at: now)
+        }
+        let order = try read(bytes)
+        if let known = orders[order.key] {
+            let (old, new) = (known.order.issuedAt, order.issuedAt)
+            // Of two of one millisecond all hosts choose the same.
+            guard old < new || old == new && known.bytes.lexicographicallyPrecedes(bytes) else {
+                store?.write(order.key, known.bytes)
+                return
+            }
+        }
+        files.saveSoon(bytes, as: order.key, isSynced: false, at: now)
+        take(order, bytes)
+    }
+
+    private func take(_ order: PlacementOrder, _ bytes: [UInt8]) {
+        orders[order.key] = (order, bytes)
+        follow(order, isNew: false)
+    }
+
+    private func bundle() throws(RunnerFailure) -> TrustBundle {
+        guard
+            let file = OwnFile.read(paths.trustBundleFile, atMost: Limits.trustBundleBytesMaximum + 1),
+            let bundle = try? TrustBundle(canonical: file)
+        else {
+            throw RunnerFailure("\(paths.trustBundleFile) can't be read", fix: "restore it from a backup")
+        }
+        return bundle
+    }
+
+    private func read(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
+        guard scope == .domain else {
+            if let order = try? PlacementOrder(unsigned: bytes) { return order }
+            throw RunnerFailure(
+                "the order is damaged, or of a later version", fix: "install mesh and mesh-runner together")
+        }
+        let bundle = try bundle()
+        do throws(PlacementOrderError) {
+            return try PlacementOrder(canonical: bytes, verifiedBy: bundle, but: revoked.current())
+        } catch { throw RunnerFailure("the order can't be followed: \(error)", fix: "") }
+    }
+
+    // MARK: To the placer
+
+    /// - Parameter isNew: it was given here, so that this host finds the places.
+    private func follow(_ order: PlacementOrder, isNew: Bool) {
+        isOutdated = true
+        switch order.subject {
+        case .run(let wish, let isStopped, _):
+            let work = work(of: wish, version: order.version, isStopped: isStopped)
+            works[wish.workload] = work
+            var placed = PlacedWish(work)
+            placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(wish.workload)
+            placer.take(placed, isNew: isNew)
+            facts.obstacles[wish.workload] = scope == .domain ? obstacle(to: wish) : nil
+            changed.insert(wish.workload)
+        case .remove(let name):
+            var placed = PlacedWish(workload: name, version: 0)
+            placed.isRemoved = true
+            placer.take(placed)
+            (works[name], facts.obstacles[name]) = (nil, nil)
+            changed.insert(name)
+        case .host(let name, let duty, let labels) where name == host || scope == .host:
+            facts.duty = HostSheet.Duty(rawValue: duty) ?? .cordoned
+            facts.labels = labels
+            guard scope == .host else { return }
+            for (order, _) in orders.values where order.wish != nil { follow(order, isNew: false) }
+        case .host(let name, PlacementOrder.removedDuty, _):
+            placer.forget(name, before: UInt64(max(0, order.issuedAt.milliseconds)))
+        case .host(let name, _, _): placer.readmit(name)
+        }
+    }
+
+    private func work(of wish: Wish, version: UInt64, isStopped: Bool) -> PlacedList.Work {
+        var work = PlacedList.Work(wish.workload)
+        work.version = version
+        (work.source, work.volumes, work.place, work.needs) = (
+            wish.source, wish.volumes, wish.place, wish.needs
+        )
+        if isStopped { work.place.count = .number(0) }
+        // Its next run begins where the last one did.
+        if wish.schedule.isSet { work.place.endsFirst = true }
+        if scope == .host {
+            // With no other host to choose, a file for several hosts runs as it is. Only the labels that it has count.
+            work.place.conditions.removeAll { facts.labels[$0.label] == nil }
+            work.place.home = ""
+        }
+        return work
+    }
+}

@@ -1,0 +1,127 @@
+// The domain's store: how the placers of several hosts hear of orders, and of each other.
+//
+// Theory of operation
+//
+//   All hosts share a state, of a workload like any other: `mesh/hosts`. Its program (StoreRelay) tells this runner what
+//   stands there, and writes what it is told. Each host writes its own status there, and an operator's host the orders.
+//   Orders that a host has on its disk and doesn't find there, it writes back.
+//
+//   Nothing is decided before all of the store was read, nor while there is no way to it: a host that hears nobody would
+//   take all others for dead.
+
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct SharedStore {
+    fileprivate static let statusPrefix = "sheet:"
+    fileprivate static let beatKey = "beat"
+
+    /// When all of it was read, and replicas have had a moment to meet; nil before.
+    fileprivate(set) var heardAt: MonotonicTime?
+    /// The last one of each other host, of those that were given up, too.
+    fileprivate(set) var statuses: [String: HostSheet] = [:]
+    fileprivate(set) var beatsAt = MonotonicTime(nanoseconds: 0)
+    /// When the host's programs and volumes are looked at next.
+    var looksAt = MonotonicTime(nanoseconds: 0)
+    fileprivate var beat: UInt64
+    /// Whether another host's heartbeat woke the runner.
+    fileprivate var hasHeardBeat = false
+    fileprivate var shown: HostSheet?
+    fileprivate var volumesStamp: [Int] = []
+    /// Keys of this host's orders that the first reading hasn't come to.
+    fileprivate var missing: Set<String> = []
+    fileprivate var updates: [(key: String, value: [UInt8])] = []
+
+    init(beat: UInt64) { self.beat = beat }
+
+    mutating func write(_ key: String, _ value: [UInt8]) { updates.append((key, value)) }
+
+    mutating func takeUpdates() -> [(key: String, value: [UInt8])] {
+        defer { updates = [] }
+        return updates
+    }
+
+    mutating func leave() { heardAt = nil }
+
+    func decidesAt(after now: MonotonicTime) -> MonotonicTime {
+        heardAt.flatMap { $0 > now ? min($0, looksAt) : nil } ?? looksAt
+    }
+}
+
+extension Placing {
+    func enterStore() {
+        let keys = Set(allKeys)
+        store?.heardAt = nil
+        store?.shown = nil
+        store?.updates = []
+        store?.missing = keys
+        isOutdated = true
+    }
+
+    /// - Parameter key: empty once all that stood there at the beginning was told.
+    func hear(_ key: String, _ value: [UInt8], at now: MonotonicTime, _ log: (String) -> Void) {
+        guard key != SharedStore.beatKey else { return hear(beat: value, at: now) }
+        isOutdated = true
+        store?.missing.remove(key)
+        if key.isEmpty {
+            store?.heardAt = now + Limits.meetingSpan
+            for key in store?.missing.sorted() ?? [] {
+                if let bytes = bytes(of: key) { store?.write(key, bytes) }
+            }
+            store?.missing = []
+        } else if key.hasPrefix(SharedStore.statusPrefix) {
+            guard let status = try? HostSheet(canonical: value), key == SharedStore.statusPrefix + status.host
+            else {
+                log("\(key) can't be read, and that host gets no work from here; install the same mesh there")
+                return
+            }
+            placer.take(status, at: now)
+            if status.host != host { store?.statuses[status.host] = status }
+        } else if key.hasPrefix(PlacementOrder.keyPrefix) || key.hasPrefix(PlacementOrder.formerPrefix) {
+            do throws(RunnerFailure) { try hear(order: value, under: key, at: now) } catch {
+                log("\(key) isn't followed: \(error)")
+            }
+        }
+    }
+
+    private func hear(beat value: [UInt8], at now: MonotonicTime) {
+        guard case .array(let parts)? = try? CBOR(canonical: value), parts.count >= 2,
+            case .text(let host) = parts[0], case .unsigned(let beat) = parts[1]
+        else { return }
+        if placer.hear(host, beat: beat, Placing.usages(parts.dropFirst(2).first), at: now) {
+            isOutdated = true
+        }
+        store?.hasHeardBeat = true
+    }
+
+    /// Says that this host lives, where that is due.
+    func beat(at now: MonotonicTime) {
+        guard var store else { return }
+        defer { self.store = store }
+        // Hosts come to beat together, so that each wakes once for all.
+        let slack = store.hasHeardBeat ? Limits.heartbeatSpan / 4 : .milliseconds(0)
+        store.hasHeardBeat = false
+        guard store.beatsAt <= now + slack else { return }
+        store.beat += 1
+        store.beatsAt = now + placer.heartbeatSpan
+        let stamp = VolumeUses.stamp(paths)
+        if stamp != store.volumesStamp {
+            (store.volumesStamp, store.looksAt, isOutdated) = (stamp, now, true)
+        }
+        let usages = placer.usages.isEmpty ? [] : [Placing.item(placer.usages)]
+        store.write(SharedStore.beatKey, CBOR.array([.text(host), .unsigned(store.beat)] + usages).encoded())
+    }
+
+    func showStatus() {
+        guard store != nil, store?.shown != placer.sheet else { return }
+        store?.shown = placer.sheet
+        // Ahead of an order, so that all know which host has it already, or was asked to follow it.
+        store?.updates.insert((SharedStore.statusPrefix + host, placer.sheet.encoded()), at: 0)
+    }
+}
+
+extension Limits {
+    /// The time that replicas of the store have to find each other, before one that has just begun believes what it hears.
+    static let meetingSpan = MonotonicTime.Span.seconds(1)
+}

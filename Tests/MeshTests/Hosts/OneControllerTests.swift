@@ -1,0 +1,112 @@
+// A host alone is a domain of one: the same commands work, and its work goes on when others join.
+
+import Foundation
+import Glibc
+import Testing
+
+@Suite("One controller", .timeLimit(.minutes(10)))
+struct OneControllerTests {
+    private static let sleeps = "command: [sleep, infinity]"
+    private static let serves = "command: [python3, -m, http.server, \"8080\", -d, /]"
+
+    private func answers(_ host: Host, at number: Int) async throws -> Bool {
+        try await host.start(
+            ["curl", "-sS", "-m", "1", "-o", "/dev/null", "http://10.79.0.\(number):8090/"], as: "curl"
+        )
+        .outcome().isSuccess
+    }
+
+    @Test(
+        "rollback, label, cordon and drain work on one host, and its orders outlive their folder and a reboot"
+    )
+    func alone() async throws {
+        try await LocalNetwork.with("a") { hosts in
+            let a = hosts[0]
+            let file = try a.config("web", "command: [sh, -c, \"echo one; exec sleep infinity\"]")
+            let applied = try JSON(parsing: try await a.type("apply", "--json", file))["workloads"].list[0]
+            let name = try #require(applied["hosts"].list.first?.text)
+            #expect(applied["outcome"].text == "runs")
+            _ = try a.config("web", "command: [sh, -c, \"echo two; exec sleep infinity\"]")
+            try await a.type("apply", file)
+            #expect(try await a.type("rollback", file) == "default/web: is as before, and runs\n")
+            try await eventually("the former version") {
+                try await a.type("logs", "web") == "one\ntwo\none\n"
+            }
+
+            #expect(try await a.type("label", name, "disk=hdd") == "\(name): disk=hdd\n")
+            let picky = try await a.mesh("apply", try a.config("picky", Self.sleeps, "hosts: [disk=ssd]"))
+            #expect(picky.ending == .exited(1) && picky.error.contains("it isn't disk=ssd"), "\(picky)")
+            #expect(try await a.mesh("ps").output.contains("default/picky waits for a host"))
+            try await a.type("label", name, "disk=ssd")
+            try await eventually("both to run") { try await a.launchers().count == 2 }
+
+            let before = try await a.launchers()
+            let drained = try await a.mesh("drain", name)
+            #expect(drained.ending == .exited(1), "\(drained)")
+            #expect(
+                drained.error.contains("default/web stays on \(name): there is no other host"), "\(drained)")
+            try await a.type("uncordon", name)
+            #expect(try await a.launchers() == before)
+
+            try await a.type("stop", "picky")
+            await a.stopHard()
+            try FileManager.default.removeItem(atPath: a.mesh.state + "/orders")
+            try await eventually("web after the reboot") {
+                try await Array(a.launchers().keys) == ["default/web.1"]
+            }
+            #expect(try await a.rows().map { $0["state"].text } == ["stopped", "running"])
+            try await a.type("rm", "default/*")
+            #expect(try await a.rows().isEmpty)
+        }
+    }
+
+    @Test("work that was applied first goes on when hosts are invited later, and moves when its host dies")
+    func invitesLater() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b) = (hosts[0], hosts[1])
+            let page = try a.config("page", Self.serves, "publish: [\"8090:8080\"]")
+            try await a.type("apply", page, try a.config("pair", Self.sleeps, "instances: 2"))
+            try await b.type("apply", try b.config("pair", Self.sleeps), try b.config("own", Self.sleeps))
+            let before = try await a.launchers()
+            let joined = try await b.mesh("join", "--host", "b", try await a.invite("--may-run", "*/*"))
+            #expect(joined.isSuccess && joined.error.contains("default/own: runs\n"), "\(joined)")
+            #expect(
+                joined.error.contains("default/pair stays stopped: the domain has a workload of that name"),
+                "\(joined)")
+            try await b.type("rm", "pair")
+            for number in 1...2 {
+                try await eventually("the page at host \(number)") { try await answers(b, at: number) }
+            }
+            #expect(try await a.type("apply", page).hasPrefix("default/page: nothing changed, and runs on "))
+
+            // As on one host: a live key, a need that nobody meets, a stop.
+            _ = try a.config("page", Self.serves, "publish: [\"8090:8080\"]", "accepts: [client]")
+            #expect(
+                try await a.type("apply", page).hasPrefix("default/page: took over accepts, and runs on "))
+            let called = try await a.launch(
+                "client", ["--call", "page"], ["curl", "-sS", "-m", "15", "http://page.mesh:8080/"]
+            )
+            .outcome()
+            #expect(called.isSuccess, "\(called)")
+            #expect(try await a.launchers() == before)
+            let needy = try await a.mesh("apply", try a.config("needy", Self.sleeps, "needs: [nobody]"))
+            #expect(
+                needy.ending == .exited(1) && needy.error.contains("waits for default/nobody"), "\(needy)")
+            #expect(try await b.mesh("ps").output.contains("default/needy waits"))
+            try await b.type("stop", "needy")
+            #expect(
+                try await b.rows().contains {
+                    $0["workload"].text == "default/needy" && $0["state"].text == "stopped"
+                })
+
+            // The first host burns, and the other one loses its replica of the store with its power.
+            await a.kill()
+            await b.stopHard()
+            try FileManager.default.removeItem(atPath: b.mesh.state + "/data/mesh/hosts")
+            try await eventually("all work on the other host", within: .seconds(60)) {
+                try await Set(b.launchers().keys) == Set(before.keys).union(["default/own.1"])
+            }
+            try await eventually("the page there") { try await answers(b, at: 2) }
+        }
+    }
+}

@@ -1,0 +1,90 @@
+// A placer and a keeper as the runner joins them on a host alone, with processes and time of the test's own.
+
+import Placement
+import Primitives
+import SidecarProtocol
+
+@testable import Runner
+
+struct LoneHost {
+    private(set) var now = KeeperTests.begin
+    var keeper = Keeper()
+    private(set) var placer = HostPlacer(host: "a", begun: 1)
+    private var specs: [WorkloadName: Wish] = [:]
+    private var lastProcess: Int32 = 0
+    /// Workloads whose checks fail.
+    var ill: Set<String> = []
+
+    static func spec(_ name: String, needs: [String] = [], instances: UInt64 = 1) throws -> Wish {
+        var wish = Wish(
+            workload: try WorkloadName(namespace: "default", name: name), configuration: [1],
+            source: "/a.yaml", folder: "/")
+        wish.needs = try needs.map { try ConfigurationGrammar.need($0, namespace: "default") }
+        wish.place.count = .number(instances)
+        return wish
+    }
+
+    mutating func apply(_ wishes: Wish...) {
+        for wish in wishes {
+            specs[wish.workload] = wish
+            var placed = PlacedWish(
+                workload: wish.workload, version: wish.version(turn: 0), place: wish.place)
+            placed.needs = wish.needs
+            placer.take(placed, isNew: true)
+        }
+        run(for: .milliseconds(0))
+    }
+
+    /// Programs begin at once, and end when they are asked to.
+    mutating func run(for span: MonotonicTime.Span) {
+        let end = now + span
+        repeat {
+            for _ in 0..<4 { settle() }
+            now = min(end, now + .milliseconds(50))
+        } while now < end
+        for _ in 0..<4 { settle() }
+    }
+
+    mutating func end(_ slot: Slot, _ end: ProcessEnd) {
+        carryOut(keeper.ended(slot, end, at: now))
+        run(for: .milliseconds(0))
+    }
+
+    /// The first byte of the config of each instance that runs.
+    func running(_ wish: Wish) -> [UInt8] {
+        keeper.instances(of: wish.workload).filter(\.isRunning).map { $0.wish.configuration[0] }
+    }
+
+    func progress(_ wish: Wish) -> Progress { placer.progress(of: wish.workload, in: .host) }
+
+    private mutating func settle() {
+        for order in placer.decide(keeper.launches(in: .host, at: now).all, HostPlacer.Facts(), at: now) {
+            switch order {
+            case .start(let slot, let epoch, let version):
+                guard let wish = specs[slot.workload] else { continue }
+                let placement = Keeper.Placement(.host, epoch: epoch, version: version)
+                carryOut(keeper.keep(wish, as: slot.number, by: placement, at: now))
+            case .end(let slot, _): carryOut(keeper.forget(slot, at: now))
+            }
+        }
+        keeper.held = placer.held
+        carryOut(keeper.orders(at: now))
+    }
+
+    private mutating func carryOut(_ orders: [Keeper.Order]) {
+        for order in orders {
+            switch order {
+            case .start(let slot):
+                lastProcess += 1
+                keeper.started(slot, process: lastProcess, at: now)
+                keeper.begun[lastProcess] = now
+            case .signal(let slot, _, _): carryOut(keeper.ended(slot, .killed(signal: 15), at: now))
+            case .check(let slot, let process, let question):
+                let isIll = ill.contains(slot.description) || ill.contains(slot.workload.name)
+                carryOut(
+                    keeper.checked(slot, process: process, of: question, isIll ? .ill("no") : .well, at: now))
+            case .remove, .abandonCheck, .tell, .end: continue
+            }
+        }
+    }
+}
