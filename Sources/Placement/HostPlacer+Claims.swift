@@ -46,7 +46,7 @@ extension HostPlacer {
         _ slot: Slot, _ known: HostSheet.Claim, _ launch: Launch?, at now: MonotonicTime
     ) -> Order? {
         var claim = known
-        var isLeaving = false
+        var isLeaving = spreading?.slot == slot
         if let wish = wishes[slot.workload], claim.version != wish.version {
             let (hasFailed, isNext) = (isInVain(launch, wish), isTurn(of: slot, launch, wish))
             // Where none is to be missing, the next one begins elsewhere before this one ends, as with a single one.
@@ -54,7 +54,12 @@ extension HostPlacer {
             isLeaving =
                 isNext && launch?.standing == .ready && (wish.mayOverlap || isNeeded)
                 && mayGoElsewhere(slot, wish)
-            if isNext, !isLeaving, !hasFailed, mayTakeAway(slot, wish, isChange: true, at: now) {
+            // Nothing that works ends for a version whose image or program isn't here.
+            let isPrepared =
+                !facts.unprepared.contains(slot.workload) && facts.obstacles[slot.workload] == nil
+            if isNext, !isLeaving, !hasFailed, isPrepared || launch == nil,
+                mayTakeAway(slot, wish, isChange: true, at: now)
+            {
                 claim.version = wish.version
             }
         }

@@ -9,7 +9,9 @@ import SidecarProtocol
 extension HostPlacer {
     /// - Parameter byNewest: instances of a former version don't count. They never do for `completed`.
     package func isMet(_ need: Need, byNewest: Bool = false) -> Bool {
-        guard let needed = wishes[need.workload], !needed.isRemoved else { return metNeeds.contains(need) }
+        guard let needed = wishes[need.workload], !needed.isRemoved else {
+            return facts.metNeeds.contains(need)
+        }
         return instances(of: needed).contains { instance in
             let claim = instance.claim
             guard claim.signs.meets(need.condition) else { return false }

@@ -160,7 +160,7 @@ extension HostPlacer {
     }
 
     /// The host with the fewest of the workload's instances, and of those the least loaded.
-    private func choose(
+    func choose(
         _ slot: Slot, _ wish: PlacedWish, _ passed: Set<String>, _ loads: inout HostLoads?
     ) -> String? {
         var known = loads ?? HostLoads(knowledge, sheet)

@@ -71,7 +71,7 @@ extension HostPlacer {
         progress.former = all.filter { $0.claim.version != wish.version && $0.claim.standing != .starting }
         if Set(progress.running.map(\.slot)).count >= Int(wish.count),
             progress.running.count >= progress.wanted,
-            !isChange || progress.running.isEmpty || progress.running.contains(where: { !$0.claim.isOnTrial })
+            !isChange || progress.running.isEmpty || hasProved(name)
         {
             progress.state = .done
             return progress
@@ -83,6 +83,12 @@ extension HostPlacer {
             progress.state = .refused
         }
         return progress
+    }
+
+    /// Whether an instance has shown that the newest version works.
+    package func hasProved(_ name: WorkloadName) -> Bool {
+        guard let wish = wishes[name] else { return false }
+        return instances(of: wish).contains { $0.claim.version == wish.version && $0.claim.isProved }
     }
 
     /// Nil where nothing of the workload waits.
@@ -124,7 +130,16 @@ extension HostPlacer {
         let answers = answers(to: name)
         let isTried = answers.contains(where: \.isStarting)
         func has(_ kind: HostSheet.Refusal.Kind) -> Bool { answers.contains { $0.refusal?.kind == kind } }
-        if isClaimed { return has(.failing) || has(.failed) && !isTried }
+        // An instance goes on by a former version, since its host lacks something for this one.
+        let stale =
+            wishes[name].map { wish in instances(of: wish).filter { $0.claim.version != wish.version } } ?? []
+        let isUnprepared = answers.contains { answer in
+            answer.refusal?.kind == .obstacle
+                && stale.contains { $0.host == answer.host && $0.claim.standing != .leaving }
+        }
+        if isClaimed {
+            return has(.failing) || !isTried && (has(.failed) || isUnprepared)
+        }
         return !isTried && !answers.contains(where: \.isCandidate)
     }
 

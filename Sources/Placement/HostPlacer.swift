@@ -40,6 +40,9 @@ package struct HostPlacer: Sendable {
         package var obstacles: [WorkloadName: String] = [:]
         /// Needs that workloads meet which this placer has no order for.
         package var metNeeds: Set<Need> = []
+        /// Workloads whose newest images aren't here yet.
+        package var unprepared: Set<WorkloadName> = []
+        package var setbacks: [Setback] = []
 
         package init() {}
     }
@@ -112,7 +115,12 @@ package struct HostPlacer: Sendable {
     package internal(set) var held: Set<Slot> = []
     /// Slots that take a lost instance's place, and have yet to start.
     var replacements: Set<Slot> = []
-    var metNeeds: Set<Need> = []
+    /// Of the last decision.
+    var facts = Facts()
+    /// The slot that this host hands over so that the work is spread.
+    var spreading: (slot: Slot, since: MonotonicTime)?
+    /// When it looks next whether the work is spread.
+    var spreadsAt: MonotonicTime?
     private var awakeAt: MonotonicTime?
     private var wakesAt: MonotonicTime?
     /// When `decide` has something to say again, if nothing is heard before; each heartbeat may put it off.
@@ -199,7 +207,7 @@ package struct HostPlacer: Sendable {
         let before = sheet
         (sheet.duty, sheet.capacity) = (facts.duty, facts.capacity)
         (sheet.labels, sheet.volumes, sheet.details) = (facts.labels, facts.volumes, facts.details)
-        metNeeds = facts.metNeeds
+        (self.facts, sheet.setbacks) = (facts, facts.setbacks)
         if sheet.duty != before.duty || sheet.labels != before.labels { knowledge.doubtAll() }
         // Another version, or the same one after another, is tried anew.
         failures = failures.filter {
@@ -216,6 +224,7 @@ package struct HostPlacer: Sendable {
         settleCounts(isNewcomer: facts.isNewcomer, at: now)
         var orders: [Order] = []
         if !facts.isNewcomer {
+            spread(at: now)
             orders = keepClaims(launches, at: now)
             if sheet.claims != before.claims {
                 knowledge.doubtChanges(from: before, to: sheet)

@@ -105,6 +105,7 @@ package struct HostSheet: Hashable, Sendable {
     package var asks: [Slot: Ask] = [:]
     package var refusals: [WorkloadName: Refusal] = [:]
     package var counts: [WorkloadName: Count] = [:]
+    package var setbacks: [Setback] = []
     package var details = Details()
 
     package init(host: String, begun: UInt64) { (self.host, self.begun) = (host, begun) }
@@ -138,6 +139,7 @@ extension HostSheet {
         static let refusals: UInt64 = 11
         /// Passed over by hosts that don't know it.
         static let counts: UInt64 = 64
+        static let setbacks: UInt64 = 68
     }
 
     package func encoded() -> [UInt8] {
@@ -175,6 +177,7 @@ extension HostSheet {
                     ])
                 })
         }
+        if !setbacks.isEmpty { fields.known[Key.setbacks] = .array(setbacks.map(\.item)) }
         details.write(into: &fields.known)
         return fields.encoded()
     }
@@ -182,7 +185,7 @@ extension HostSheet {
     package init(canonical bytes: [UInt8]) throws(VersionedFields.Refusal) {
         let fields = try VersionedFields(
             canonical: bytes, of: "host sheet", keys: Key.host...Key.refusals,
-            later: Details.keys.union([Key.counts])
+            later: Details.keys.union([Key.counts, Key.setbacks])
         ).known
         do throws(CBORError) { try self.init(fields) } catch { throw .malformed(error) }
     }
@@ -234,6 +237,7 @@ extension HostSheet {
             refusals[workload] = Refusal(version: version, reason: reason, kind: kind)
         }
         if fields[Key.counts] != nil { try readCounts(fields) }
+        if case .array(let items)? = fields[Key.setbacks] { setbacks = items.compactMap(Setback.init) }
         details = try Details(fields)
     }
 

@@ -29,6 +29,8 @@ struct Knowledge: Sendable {
     /// Those that are known from the disk, and weren't heard yet. They may run what their sheets say for longer than others
     /// that are silent, since this host may be the one that was away.
     private(set) var absent: Set<String> = []
+    /// When a host came or went last.
+    private(set) var changedAt = MonotonicTime(nanoseconds: 0)
     /// Workloads that may have open slots, for all that has changed since somebody looked.
     var doubts: Set<WorkloadName> = []
     /// Slots that were seen to serve.
@@ -156,7 +158,7 @@ struct Knowledge: Sendable {
         let absent = Set(
             hosts.filter { $0.value.beats == 0 && now - $0.value.heardAt < paced(Limits.returnSpan) }.keys)
         guard living != self.living || absent != self.absent else { return }
-        (self.living, self.absent) = (living, absent)
+        (self.living, self.absent, changedAt) = (living, absent, now)
         doubtAll()
     }
 

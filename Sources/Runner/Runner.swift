@@ -32,10 +32,12 @@ final class Runner {
         case ending(ProgramEnding)
         /// A sidecar's answer to a new config.
         case reload(Slot)
+        /// The end of `mesh image pull`.
+        case fetch(WorkloadName, pidfd: Int32)
     }
 
     let files: KeptFiles
-    private let launch: Launch
+    let launch: Launch
     let log: (String) -> Void
     private let listener: Int32
     private let signals: Int32
@@ -56,6 +58,7 @@ final class Runner {
     var instances: InstanceSearch
     var volumeUses: VolumeUses
     var reloads: [Slot: Reload] = [:]
+    var fetches: [WorkloadName: ImageFetch] = [:]
     private var checks: [CheckName: (check: RunningCheck, tokens: [UInt64])] = [:]
     private var isEnding = false
     /// Whether it ends as soon as all workloads have.
@@ -162,6 +165,10 @@ final class Runner {
         case .check(let name)?: takeCheck(name)
         case .ending(let ending)?: if ending.isOver() { forget(ending, token) }
         case .reload(let slot)?: takeReload(slot)
+        case .fetch(let name, let pidfd)?:
+            sources[token] = nil
+            close(pidfd)
+            fetchEnded(name)
         case nil: return
         }
     }

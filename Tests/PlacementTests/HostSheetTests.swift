@@ -24,6 +24,9 @@ struct HostSheetTests {
         sheet.details.own = [web]
         sheet.refusals[web] = HostSheet.Refusal(version: 1, reason: "no room", kind: .failing)
         sheet.claims[Slot(web, 2)]?.isOnTrial = true
+        sheet.setbacks = [
+            Setback(web, version: 9, .ended("exit code 3")), Setback(web, version: 8, .overridden(by: "b")),
+        ]
         return sheet
     }
 

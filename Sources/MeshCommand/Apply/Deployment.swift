@@ -14,7 +14,10 @@ struct Deployment {
         let change: WishChange
         /// Whether the order that holds says the same, and isn't stopped.
         let isSame: Bool
+        /// The former order, where it works and can come back should the new version fail.
+        var fallback: PlacementOrder.Subject?
 
+        var subject: PlacementOrder.Subject { .run(wish, isStopped: false, turn: turn) }
         var name: WorkloadName { wish.workload }
         var isDoor: Bool { IdentityPattern.meshOwn.matches(name) }
     }
@@ -95,10 +98,24 @@ struct Deployment {
             try ExclusiveHome.settle(&workload.wish, former: old, domain)
         }
         let change = WishChange(from: old, to: workload, trustDomain: trustDomain)
-        return Step(
+        var step = Step(
             scope: scope, wish: workload.spec(continuing: change.needsStart ? nil : old), turn: turn,
             change: change,
             isSame: change == .none && !isStopped && old?.place == workload.wish.place)
+        if var old, change.needsStart, !step.isDoor, try mayComeBack(old, after: step.wish, in: scope) {
+            old.place.home = step.wish.place.home
+            step.fallback = .run(old, isStopped: false, turn: turn)
+        }
+        return step
+    }
+
+    /// Whether the former spec serves now. A job doesn't: its former version would run once more, and count as completed. And an
+    /// image that another one of its name has replaced is gone.
+    private func mayComeBack(_ old: Wish, after new: Wish, in scope: OrderScope) throws -> Bool {
+        guard !old.schedule.isSet, !new.schedule.isSet, !old.images.differs(from: new.images),
+            let progress = try hosts[scope]?.view().progress(of: old.workload, in: scope)
+        else { return false }
+        return progress.running.contains { $0.claim.standing == .ready }
     }
 
     func plan(_ outcomes: inout KeptOutcomes) {
@@ -119,7 +136,7 @@ struct Deployment {
             let before = try processes()
             // This host's own runner also starts again what has ended.
             for step in part where !step.isSame || step.scope == .host {
-                try hosts[step.scope]?.send(.run(step.wish, isStopped: false, turn: step.turn))
+                try hosts[step.scope]?.send(step.subject, fallback: step.fallback)
             }
             for step in part {
                 if let hosts = hosts[step.scope] {
@@ -147,6 +164,12 @@ struct Deployment {
             guard let waits, !waits.advice.isEmpty else { return outcomes.add(step.name, outcome, hosts) }
             return outcomes.fail(
                 step.name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))
+        }
+        // The version has proved itself, which a later order tells all hosts.
+        if step.fallback != nil, let last = try hosts.order(of: step.name),
+            last.version == step.wish.version(turn: step.turn)
+        {
+            try hosts.send(last.subject)
         }
         guard step.scope == .host else {
             let prefix =
@@ -176,7 +199,8 @@ struct Deployment {
     private func wait(for step: Step, _ hosts: DomainHosts) throws -> DomainHosts.Outcome {
         var wish = step.wish
         var refused: Set<String> = []
-        let isChange = step.change.needsStart && step.change != .new && step.scope == .domain
+        let isChange =
+            step.fallback != nil || step.change.needsStart && step.change != .new && step.scope == .domain
         let version = step.isSame && step.scope == .domain ? nil : wish.version(turn: step.turn)
         while true {
             let outcome = try hosts.waitUntilPlaced(step.name, version: version, isChange: isChange)

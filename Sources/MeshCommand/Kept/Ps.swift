@@ -67,9 +67,10 @@ struct Ps: Verb {
             for program in programs[workload.slot] ?? [] { table.add(Ps.row(program)) }
         }
         let scales = kept.filter { !$0.scale.isEmpty }.map { "\($0.workload): \($0.scale)" }
-        let troubles = (scales + kept.compactMap { Ps.trouble($0, waits: list.waits[$0.slot]) }).map {
-            Table.visible($0) + "\n"
-        }
+        let troubles =
+            (scales + list.setbacks + kept.compactMap { Ps.trouble($0, waits: list.waits[$0.slot]) }).map {
+                Table.visible($0) + "\n"
+            }
         return Answer(
             text: table.text + troubles.joined() + waiting.map(\.text).joined(), exitCode: exitCode)
     }

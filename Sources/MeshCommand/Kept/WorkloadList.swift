@@ -8,6 +8,8 @@ struct WorkloadList {
     private(set) var rows: [KeptWorkload] = []
     /// Behind `waits`, for instances that aren't started or changed yet.
     private(set) var waits: [Slot: String] = [:]
+    /// Changes that didn't hold, a line each.
+    private(set) var setbacks: [String] = []
 
     /// - Parameter scopes: this host's own first.
     init(_ scopes: [DomainHosts]) throws(Complaint) {
@@ -20,6 +22,9 @@ struct WorkloadList {
 
     private mutating func add(_ hosts: DomainHosts) throws(Complaint) {
         let (list, view) = (try hosts.placed(), try hosts.view())
+        setbacks += view.setbacks.map { host, setback in
+            "\(setback.workload) \(setback.wording(on: hosts.scope == .host ? nil : host))"
+        }
         let here = Dictionary(
             grouping: rows.filter { $0.isPlaced == (hosts.scope == .domain) }, by: \.workload)
         for work in list.works {

@@ -28,11 +28,7 @@ extension DomainHosts {
             let asked = monotonicMilliseconds()
             let view = try view()
             version = version ?? view.wishes[name]?.version
-            guard let wish = view.wishes[name], wish.version == version else {
-                let what = view.wishes[name] == nil ? "removed" : "changed"
-                return .failed(
-                    "was \(what) meanwhile by another command", fix: "see mesh ps, and apply it again")
-            }
+            guard view.wishes[name]?.version == version else { return try replaced(name, version) }
             let progress = view.progress(of: name, in: scope, isChange: isChange)
             if progress.state == .done { return .runs(progress.running) }
             let holdup = try progress.holdup.map { (holdup) throws(Complaint) in try resolved(holdup) }
@@ -41,6 +37,11 @@ extension DomainHosts {
                 let failure = try failure(of: name, progress, holdup, view)
             {
                 return failure
+            }
+            if isChange, span > Limits.trialSpan.milliseconds, !view.hasProved(name) {
+                return .failed(
+                    "isn't ready by its new version after 10 min",
+                    fix: "see mesh ps, or mesh rollback \(name)")
             }
             if span > DomainHosts.silentMilliseconds, !isTold, holdup != nil || scope == .domain {
                 isTold = true
@@ -51,6 +52,31 @@ extension DomainHosts {
             // The runner has other things to do in a large domain.
             usleep(UInt32(clamping: min(200, max(10, monotonicMilliseconds() - asked)) * 1_000))
         }
+    }
+
+    /// Why the order of this version no longer holds.
+    private func replaced(_ name: WorkloadName, _ version: UInt64?) throws(Complaint) -> Outcome {
+        var found: (host: String, setback: Setback)?
+        // Another host's status may come a moment after its order.
+        for _ in 0..<(scope == .host ? 1 : 100) where found == nil {
+            usleep(10_000)
+            found = try view().setbacks.first { $0.setback.workload == name && $0.setback.version == version }
+        }
+        guard let (host, setback) = found else {
+            return .failed(
+                "was changed or removed meanwhile by another command", fix: "see mesh ps, and apply it again")
+        }
+        let what = setback.wording(on: scope == .host ? nil : host)
+        if case .overridden = setback.cause {
+            return .failed(what, fix: "see mesh ps --wide, and apply it again")
+        }
+        if case .failed(let why, let fix) = try waitUntilPlaced(name) {
+            return .failed("\(what), and \(why)", fix: fix)
+        }
+        let data =
+            try order(of: name)?.wish?.volumes.isEmpty == false
+            ? ", with its volumes as the new one left them" : ""
+        return .failed(what + data, fix: "see mesh logs \(name)")
     }
 
     /// Until no living host has an instance of these.

@@ -71,21 +71,29 @@ struct DomainHosts {
         return try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
     }
 
-    func send(_ subject: PlacementOrder.Subject) throws(Complaint) {
-        let order = PlacementOrder(domain: nil, issuedAt: KeyFiles.exactNow(), subject: subject)
-        guard scope == .domain else {
-            _ = try ask(.place(order.unsigned()))
-            return
+    /// - Parameter fallback: holds in its place should its version fail before it has proved itself.
+    func send(_ subject: PlacementOrder.Subject, fallback: PlacementOrder.Subject? = nil) throws(Complaint) {
+        var order = PlacementOrder(domain: key?.bundle.id, issuedAt: KeyFiles.exactNow(), subject: subject)
+        let last = StoredOrders.order(order.key, scope, in: runner.paths)
+        // It follows the last one and that one's fallback, whatever the clocks of the hosts say.
+        if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
+        order.origin = ImageHost.ownName(runner.paths).map {
+            PlacementOrder.Origin(host: $0, predecessor: last?.issuedAt ?? WallTime(milliseconds: 0))
         }
+        _ = try ask(.place(try encoded(order)))
+        guard let fallback else { return }
+        let next = PlacementOrder(domain: order.domain, issuedAt: order.fallbackTime, subject: fallback)
+        _ = try ask(.placeFormer(try encoded(next)))
+    }
+
+    private func encoded(_ order: PlacementOrder) throws(Complaint) -> [UInt8] {
+        guard scope == .domain else { return order.unsigned() }
         guard let key else {
             throw Complaint(
                 "this host has no operator's key, by which others would follow it",
                 fix: OperatingHosts.advice(runner.paths, or: "mesh trust operator-key"))
         }
-        // An order follows the last one, whatever the clocks of the two hosts say.
-        let last = StoredOrders.order(order.key, scope, in: runner.paths)?.issuedAt
-        let later = last.flatMap { $0 >= order.issuedAt ? key.order(subject, after: $0) : nil }
-        _ = try ask(.place(later ?? key.order(subject)))
+        return order.signed(by: key.key, certificate: key.certificate)
     }
 
     /// A workload by the name that somebody types; nil where there is none.

@@ -72,7 +72,7 @@ struct OwnedNames {
 
     /// Refuses what works on a volume whose data is on another host, for `mesh run`.
     static func refuse(volumesOf configuration: WorkloadConfiguration, _ place: PlaceOptions) throws {
-        guard let runner = try RunnerClient(place.paths), let hosts = try DomainHosts(runner) else { return }
+        guard let runner = try RunnerClient.ofKept(place), let hosts = try DomainHosts(runner) else { return }
         let name = configuration.workload
         let volumes = configuration.images.flatMap(\.volumes).contains { volume in
             if case .named = volume.source { !volume.isReadOnly } else { false }

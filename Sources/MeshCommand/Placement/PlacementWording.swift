@@ -44,6 +44,21 @@ extension BudgetWait {
     }
 }
 
+extension Setback {
+    /// Behind the workload's name.
+    ///
+    /// - Parameter host: that tells of it; nil where there is one alone.
+    func wording(on host: String?) -> String {
+        let (place, back) = (host.map { "on \($0) " } ?? "", "; the former version is back")
+        return switch cause {
+        case .ended(let end): "\(place)ended with \(end)\(back)"
+        case .unhealthy(let reason): "\(place)was unhealthy\(Optional(reason).behindColon)\(back)"
+        case .overridden(let other):
+            "was changed \(place)and on \(other) at the same time; the change of \(other) holds"
+        }
+    }
+}
+
 extension DomainHosts {
     struct Opinion {
         let host: String

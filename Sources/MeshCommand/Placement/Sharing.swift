@@ -76,7 +76,7 @@ struct Sharing {
             // For `mesh rollback`.
             guard let former, let key = domain.key, let subject = try shared(former.subject).first?.subject
             else { continue }
-            _ = try domain.ask(.placeFormer(key.order(subject)))
+            _ = try domain.ask(.placeFormer(key.order(subject, after: former.issuedAt)))
         }
     }
 

@@ -109,13 +109,13 @@ struct FlowTrace {
         // While it is open, bytes are under way and each end counts its own.
         guard caller.isEnd, callee.isEnd else { return found }
         compare("reason", caller.record["reason"].text, callee.record["reason"].text)
-        compare("bytes to the callee", FlowTrace.sent(caller.sent), FlowTrace.got(callee.received))
-        compare("bytes to the caller", FlowTrace.got(caller.received), FlowTrace.sent(callee.sent))
-        // Told apart by their numbers alone.
-        return found.filter { difference in
-            !difference.what.hasPrefix("bytes")
-                || difference.caller.filter(\.isNumber) != difference.callee.filter(\.isNumber)
+        if caller.sent != callee.received {
+            compare("bytes to the callee", FlowTrace.sent(caller.sent), FlowTrace.got(callee.received))
         }
+        if caller.received != callee.sent {
+            compare("bytes to the caller", FlowTrace.got(caller.received), FlowTrace.sent(callee.sent))
+        }
+        return found
     }
 
     private static func sent(_ count: Int?) -> String? { count.map { "sent \($0)" } }

@@ -69,8 +69,9 @@ extension Runner {
         if placing.scope == .host, let wish = (try? PlacementOrder(unsigned: bytes))?.wish {
             try refuseExcess(wish)
         }
+        let isFirst = PlacementOrder(accepted: bytes)?.wish.map { placing.works[$0.workload] == nil } == true
         let order = try placing.accept(bytes, at: Runner.now())
-        if placing.scope == .domain, let wish = order.wish { handOver(wish) }
+        if placing.scope == .domain, isFirst, let wish = order.wish { handOver(wish) }
         settle()
         guard placing.scope == .host, case .run(let wish, false, _) = order.subject, !wish.schedule.isSet
         else { return }

@@ -79,24 +79,35 @@ struct Launch {
         let over = "\(files.paths.imageChangesFolder)/over-\(getpid())-\(Runner.now().nanoseconds)"
         // Aside at once: the next one of the name begins without them.
         guard rename(folder, over) == 0 else { return }
-        let arguments = CStrings([program, "--inside-ids", "rm", "-rf", "--", over])
-        let variables = CStrings(environment)
+        // Nobody's child, since nobody waits for it.
+        if let child = spawn(
+            [program, "--inside-ids", "rm", "-rf", "--", over], environment, isDetached: true)
+        {
+            waitpid(child, nil, 0)
+        }
+    }
+
+    /// Starts one of `mesh`'s commands, whose complaints go to the runner's log.
+    func run(mesh words: [String], with variables: [String]) -> pid_t? {
+        let mesh = program[..<(program.lastIndex(of: "/") ?? program.startIndex)] + "/mesh"
+        return spawn([String(mesh)] + words, Launch.merged([environment, variables]), isDetached: false)
+    }
+
+    private func spawn(_ words: [String], _ environment: [String], isDetached: Bool) -> pid_t? {
+        let (arguments, variables) = (CStrings(words), CStrings(environment))
         defer {
             arguments.free()
             variables.free()
         }
         let child = mesh_fork()
-        if child == 0 {
-            // Nobody's child, since nobody waits for it.
-            guard mesh_fork() == 0 else { _exit(0) }
-            _ = mesh_close_range(3, .max)
-            var none = sigset_t()
-            sigemptyset(&none)
-            mesh_reset_signals(&none, &none)
-            execve(program, arguments.pointers, variables.pointers)
-            _exit(127)
-        }
-        if child > 0 { waitpid(child, nil, 0) }
+        guard child == 0 else { return child > 0 ? child : nil }
+        guard !isDetached || mesh_fork() == 0 else { _exit(0) }
+        _ = mesh_close_range(3, .max)
+        var none = sigset_t()
+        sigemptyset(&none)
+        mesh_reset_signals(&none, &none)
+        execve(words[0], arguments.pointers, variables.pointers)
+        _exit(127)
     }
 
     /// Ends a launch that hasn't become mesh-launch, with its reason in the output.

@@ -34,7 +34,9 @@ extension Placing {
             throw RunnerFailure("another host has just changed it", fix: "see mesh ps --wide, and try again")
         }
         // A stop then differs in one byte.
-        if let known, scope == .host, !isChange { order.issuedAt = known.order.issuedAt }
+        if let known, scope == .host, !isChange, !hasFallback(known.order) {
+            order.issuedAt = known.order.issuedAt
+        }
         let bytes = scope == .host ? order.unsigned() : bytes
         switch order.subject {
         case .remove(let name) where scope == .host:
@@ -46,8 +48,7 @@ extension Placing {
         }
         if let known, isChange { keepFormer(known.bytes, of: order.key, at: now) }
         store?.write(order.key, bytes)
-        orders[order.key] = (order, bytes)
-        follow(order, isNew: true)
+        take(order, bytes, isNew: true)
         return order
     }
 
@@ -56,8 +57,9 @@ extension Placing {
         keepFormer(bytes, of: try read(bytes).key, at: now)
     }
 
-    private func keepFormer(_ bytes: [UInt8], of key: String, at now: MonotonicTime) {
+    func keepFormer(_ bytes: [UInt8], of key: String, at now: MonotonicTime) {
         formerOrders[key] = bytes
+        reviewFallback(of: key)
         files.saveSoon(bytes, as: PlacementOrder.formerPrefix + key, isSynced: false, at: now)
         store?.write(PlacementOrder.formerPrefix + key, bytes)
     }
@@ -71,7 +73,8 @@ extension Placing {
 
     private func forget(_ name: WorkloadName) {
         let key = PlacementOrder.key(of: name)
-        (orders[key], formerOrders[key], works[name]) = (nil, nil, nil)
+        (orders[key], formerOrders[key], works[name], fallbacks[name]) = (nil, nil, nil, nil)
+        facts.setbacks.removeAll { $0.workload == name }
         files.remove(key)
         files.remove(PlacementOrder.formerPrefix + key)
     }
@@ -109,6 +112,7 @@ extension Placing {
         if key.hasPrefix(PlacementOrder.formerPrefix) {
             let order = try read(bytes)
             formerOrders[order.key] = bytes
+            reviewFallback(of: order.key)
             return files.saveSoon(
                 bytes, as: PlacementOrder.formerPrefix + order.key, isSynced: false, at: now)
         }
@@ -125,9 +129,17 @@ extension Placing {
         take(order, bytes)
     }
 
-    private func take(_ order: PlacementOrder, _ bytes: [UInt8]) {
-        orders[order.key] = (order, bytes)
-        follow(order, isNew: false)
+    func take(_ order: PlacementOrder, _ bytes: [UInt8], isNew: Bool = false) {
+        let known = orders.updateValue((order, bytes), forKey: order.key)?.order
+        follow(order, isNew: isNew)
+        reviewFallback(of: order.key)
+        guard let known, let name = known.wish?.workload, isNew || order.changesSpec(of: known) else {
+            return
+        }
+        facts.setbacks.removeAll { $0.workload == name }
+        if known.origin?.host == host, order.overrides(known), let other = order.origin?.host {
+            facts.setbacks.append(Setback(name, version: known.version, .overridden(by: other)))
+        }
     }
 
     private func bundle() throws(RunnerFailure) -> TrustBundle {
@@ -140,7 +152,7 @@ extension Placing {
         return bundle
     }
 
-    private func read(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
+    func read(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
         guard scope == .domain else {
             if let order = try? PlacementOrder(unsigned: bytes) { return order }
             throw RunnerFailure(
@@ -170,7 +182,7 @@ extension Placing {
             var placed = PlacedWish(workload: name, version: 0)
             placed.isRemoved = true
             placer.take(placed)
-            (works[name], facts.obstacles[name]) = (nil, nil)
+            (works[name], facts.obstacles[name], fallbacks[name]) = (nil, nil, nil)
             changed.insert(name)
         case .host(let name, let duty, let labels) where name == host || scope == .host:
             facts.duty = HostSheet.Duty(rawValue: duty) ?? .cordoned

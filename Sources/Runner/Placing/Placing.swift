@@ -28,6 +28,8 @@ final class Placing {
     var formerOrders: [String: [UInt8]] = [:]
     /// The part of each order that the placer decides by.
     var works: [WorkloadName: PlacedList.Work] = [:]
+    /// Of orders whose versions have yet to prove themselves.
+    var fallbacks: [WorkloadName: PlacementOrder] = [:]
     var files: OrderFiles
     var revoked: RevokedKeys
     /// Workloads whose orders have changed since the runner looked.

@@ -29,9 +29,11 @@ extension Runner {
     }
 
     private func place(_ placing: Placing, at now: MonotonicTime) -> Bool {
+        placing.fallBack(keeper, at: now, log)
         let changed = placing.changed
         placing.changed = []
         for name in changed { takeOver(name, placing, at: now) }
+        if placing.scope == .domain { noteMissingImages(of: changed, placing) }
         let launches = keeper.launches(in: placing.scope, reloading: Set(reloads.keys), at: now)
         let orders = placing.decide(launches, keeper, volumeUses, at: now)
         for order in orders {
@@ -42,6 +44,7 @@ extension Runner {
             }
         }
         if placing.isHeard(at: now) { forgetStopped(placing, at: now) }
+        if placing.scope == .domain { fetchImages(placing, at: now) }
         return !orders.isEmpty
     }
 

@@ -20,9 +20,22 @@ package struct PlacementOrder: Hashable, Sendable {
 
     /// Nil in an order for one host alone.
     package var domain: TrustDomainID?
-    /// To the millisecond: of two about the same the later counts.
+    /// To the millisecond, and later than that of each order which its author knew. So it is the order's number, too.
     package var issuedAt: WallTime
     package var subject: Subject
+    /// Nil in orders of earlier releases, and in those that were signed anew.
+    package var origin: Origin?
+
+    package struct Origin: Hashable, Sendable {
+        /// Where it was typed.
+        package var host: String
+        /// The number of the order that it replaces; 0 where its author knew none.
+        package var predecessor: WallTime
+
+        package init(host: String, predecessor: WallTime) {
+            (self.host, self.predecessor) = (host, predecessor)
+        }
+    }
 
     package init(domain: TrustDomainID?, issuedAt: WallTime, subject: Subject) {
         (self.domain, self.issuedAt, self.subject) = (domain, issuedAt, subject)
@@ -53,6 +66,16 @@ package struct PlacementOrder: Hashable, Sendable {
     /// Nil where no workload is to run by it.
     package var wish: Wish? { if case .run(let wish, _, _) = subject { wish } else { nil } }
 
+    /// The number of its fallback: the former spec, signed beforehand as the next order. A host on which the new version fails
+    /// before it has proved itself puts that in force, and needs no key for it.
+    package var fallbackTime: WallTime { issuedAt + .milliseconds(1) }
+
+    /// Whether it replaces another one that its author didn't know of.
+    package func overrides(_ other: PlacementOrder) -> Bool {
+        origin.map { $0.predecessor < other.issuedAt && $0.host != other.origin?.host } == true
+            && changesSpec(of: other)
+    }
+
     /// Whether it says something else than another one, apart from stops, restarts and moves of its home.
     package func changesSpec(of other: PlacementOrder) -> Bool {
         guard let new = wish, let old = other.wish else { return subject != other.subject }
@@ -76,6 +99,8 @@ extension PlacementOrder {
         static let domain: UInt64 = 2
         static let issuedAt: UInt64 = 3
         static let subject: UInt64 = 4
+        /// Passed over by hosts that don't know it.
+        static let origin: UInt64 = 64
     }
 
     package func signed(by key: SigningKeyPair, certificate: Certificate) -> [UInt8] {
@@ -83,6 +108,9 @@ extension PlacementOrder {
         fields.known[Key.domain] = domain.map { .bytes($0.bytes) }
         fields.known[Key.issuedAt] = .unsigned(UInt64(clamping: issuedAt.milliseconds))
         fields.known[Key.subject] = subject.item
+        fields.known[Key.origin] = origin.map {
+            .array([.text($0.host), .unsigned(UInt64(clamping: $0.predecessor.milliseconds))])
+        }
         let signed = SignedBytes(body: fields.encoded(), context: .placementOrder, signedBy: key)
         return CBOR.array([.bytes(signed.encoded()), .bytes(certificate.encoded)]).encoded()
     }
@@ -157,7 +185,7 @@ extension PlacementOrder {
         let fields: CBORFields
         do {
             fields = try VersionedFields(
-                canonical: body, of: "placement order", keys: Key.domain...Key.subject
+                canonical: body, of: "placement order", keys: Key.domain...Key.subject, later: [Key.origin]
             )
             .known
         } catch { throw .unexpected(field: "placement order") }
@@ -168,6 +196,10 @@ extension PlacementOrder {
         self.init(
             domain: domain, issuedAt: WallTime(milliseconds: Int64(milliseconds)),
             subject: try Subject(fields[Key.subject] ?? .null))
+        guard case .array(let parts)? = fields[Key.origin], parts.count >= 2, case .text(let host) = parts[0],
+            case .unsigned(let time) = parts[1], time <= Limits.wallTimeMaximum
+        else { return }
+        origin = Origin(host: host, predecessor: WallTime(milliseconds: Int64(time)))
     }
 }
 
@@ -230,4 +262,9 @@ package enum PlacementOrderError: Error, Equatable, Sendable, CustomStringConver
             "its key was revoked, with the host on which it lay or by itself; apply it on another host"
         }
     }
+}
+
+extension Limits {
+    /// For so long after an order its version may prove itself, and its fallback may come into force.
+    package static let trialSpan = MonotonicTime.Span.seconds(600)
 }

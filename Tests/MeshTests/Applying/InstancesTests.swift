@@ -139,6 +139,8 @@ struct InstancesTests {
             let broken = try await apply("[sh, -c, echo no config; sleep 1; exit 3]")
             #expect(
                 broken.ending == .exited(1) && broken.error.contains("exit code 3: no config"), "\(broken)")
+            #expect(broken.error.contains("the former version is back"), "\(broken)")
+            #expect(try await launchers().count == 2)
             #expect(try await pages() == ["two"])
             #expect(try await apply("[python3, server.py, three]").isSuccess)
             try await eventually("the third page") { try await pages() == ["three"] }

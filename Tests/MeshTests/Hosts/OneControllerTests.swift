@@ -109,4 +109,37 @@ struct OneControllerTests {
             try await eventually("the page there") { try await answers(b, at: 2) }
         }
     }
+
+    @Test(
+        "a version that fails goes back by itself, and of two changes during a cut one holds and both are told"
+    )
+    func setbacks() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b) = (hosts[0], hosts[1])
+            try await b.type("join", "--host", "b", try await a.invite("--may-run", "*/*"))
+            func file(_ host: Host, _ script: String) throws -> String {
+                try host.config("web", "command: [sh, -c, \"\(script)\"]", "hosts: [b]")
+            }
+            try await a.type("apply", try file(a, "echo one; exec sleep infinity"))
+            let broken = try await a.mesh("apply", try file(a, "echo no config; exit 3"))
+            #expect(broken.ending == .exited(1), "\(broken)")
+            #expect(
+                broken.error.contains("on b ended with exit code 3: no config; the former version is back"),
+                "\(broken)")
+            #expect(try await b.type("logs", "web") == "one\nno config\none\n")
+            #expect(try await a.mesh("ps").output.contains("the former version is back"))
+
+            try await a.ip("-n", a.network, "link", "set", "eth0", "down")
+            _ = try await a.mesh("apply", try file(a, "echo of a; exec sleep infinity"))
+            try await b.type("apply", try file(b, "echo of b; exec sleep infinity"))
+            try await a.ip("-n", a.network, "link", "set", "eth0", "up")
+            for host in hosts {
+                try await eventually("\(host.name) to be told", within: .seconds(90)) {
+                    try await host.mesh("ps").output.contains(
+                        "and on b at the same time; the change of b holds")
+                }
+            }
+            #expect(try await b.type("logs", "web").hasSuffix("one\nof b\n"))
+        }
+    }
 }

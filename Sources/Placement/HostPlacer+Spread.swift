@@ -1,0 +1,68 @@
+// Work is spread again once a host has joined or come back.
+//
+// A host that has two more of a workload's instances than another one hands one over, as a drained host does: it ends here once it is
+// ready there. One instance of the whole domain moves at a time, and only after a minute in which no host came or went. So a
+// link that fails again and again moves nothing. Single instances stay, as do all with volumes or state: a program that runs
+// once may keep things on its host that mesh doesn't know of.
+
+import Primitives
+import SidecarProtocol
+
+extension HostPlacer {
+    mutating func spread(at now: MonotonicTime) {
+        if let (slot, since) = spreading {
+            let isTaken = holders(of: slot).contains { $0 != sheet.host }
+            let isCurrent = sheet.claims[slot].map {
+                $0.isServing && $0.version == wishes[slot.workload]?.version
+            }
+            // No other host has taken it after all.
+            let isInVain = !isTaken && now - since >= Limits.unstartedSpan
+            guard isCurrent != true || isInVain else {
+                if !isTaken { wake(at: since + Limits.unstartedSpan) }
+                return
+            }
+            spreading = nil
+            spreadsAt = now + (isInVain ? Limits.steadySpan : Limits.spreadSpan)
+        }
+        guard !knowledge.living.isEmpty, sheet.claims.count > 1 else { return }
+        let due = max(spreadsAt ?? now, knowledge.changedAt + Limits.steadySpan)
+        guard due <= now else { return wake(at: due) }
+        spreadsAt = now + Limits.spreadSpan
+        wake(at: now + Limits.spreadSpan)
+        let crowded = livingHosts.compactMap { host in surplus(of: host).map { (host.host, $0) } }
+        let isQuiet = livingHosts.allSatisfy { host in
+            host.asks.isEmpty
+                && !host.claims.values.contains { $0.standing == .leaving || $0.standing == .ending }
+        }
+        // All hosts come to the same one.
+        guard isQuiet, let (host, slot) = crowded.min(by: { $0.0 < $1.0 }), host == sheet.host else { return }
+        spreading = (slot, now)
+    }
+
+    /// An instance that another host would take which has at least two fewer of them.
+    private func surplus(of host: HostSheet) -> Slot? {
+        let groups = Dictionary(grouping: host.claims.keys, by: \.workload).filter { $0.value.count > 1 }
+        for (name, slots) in groups.sorted(by: { $0.key < $1.key }) {
+            guard let wish = wishes[name], wish.mayMove, let slot = slots.max() else { continue }
+            let all = instances(of: wish)
+            guard all.count == Int(wish.count),
+                all.allSatisfy({
+                    $0.claim.standing == .ready && $0.claim.isProved && $0.claim.version == wish.version
+                })
+            else { continue }
+            var loads: HostLoads?
+            guard let target = choose(slot, wish, [], &loads),
+                all.count(where: { $0.host == target }) + 2 <= slots.count
+            else { continue }
+            return slot
+        }
+        return nil
+    }
+}
+
+extension Limits {
+    /// The living hosts have to be the same for so long, before work is spread over them.
+    package static let steadySpan = MonotonicTime.Span.seconds(60)
+    /// Between two looks at whether it is.
+    static let spreadSpan = MonotonicTime.Span.seconds(5)
+}

@@ -1,0 +1,55 @@
+// An order that no longer holds, though no operator has taken it back. The host that knows why says so in its status, until the
+// workload's next change.
+
+import Primitives
+import SidecarProtocol
+
+package struct Setback: Hashable, Sendable {
+    package enum Cause: Hashable, Sendable {
+        /// An instance on this host has ended so, and the former version is back.
+        case ended(String)
+        /// The same, with the last words of its check.
+        case unhealthy(String)
+        /// It was typed on this host while another one changed the workload, too.
+        case overridden(by: String)
+    }
+
+    package var workload: WorkloadName
+    /// Of the order that no longer holds.
+    package var version: UInt64
+    package var cause: Cause
+
+    package init(_ workload: WorkloadName, version: UInt64, _ cause: Cause) {
+        (self.workload, self.version, self.cause) = (workload, version, cause)
+    }
+}
+
+extension Setback {
+    var item: CBOR {
+        let (kind, text): (UInt64, String) =
+            switch cause {
+            case .ended(let text): (0, text)
+            case .unhealthy(let text): (1, text)
+            case .overridden(let host): (2, host)
+            }
+        return .array([Slot(workload).item, .unsigned(version), .unsigned(kind), .text(text)])
+    }
+
+    /// Nil for one that this release can't read.
+    init?(_ item: CBOR) {
+        guard case .array(let parts) = item, parts.count >= 4, let slot = try? Slot(parts[0]),
+            case .unsigned(let version) = parts[1], case .unsigned(let kind) = parts[2], kind <= 2,
+            case .text(let text) = parts[3]
+        else { return nil }
+        self.init(
+            slot.workload, version: version,
+            [.ended(text), .unhealthy(text), .overridden(by: text)][Int(kind)])
+    }
+}
+
+extension HostPlacer {
+    /// Those that living hosts tell of.
+    package var setbacks: [(host: String, setback: Setback)] {
+        livingHosts.sorted { $0.host < $1.host }.flatMap { host in host.setbacks.map { (host.host, $0) } }
+    }
+}

@@ -1,0 +1,88 @@
+// The images of a new version are fetched while the former one serves on. `mesh apply` has brought those of its own host.
+
+import CLinuxShims
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+extension Runner {
+    struct ImageFetch {
+        /// `mesh image pull`; nil between two tries.
+        var process: pid_t?
+        var failures = 0
+        var due = MonotonicTime(nanoseconds: 0)
+    }
+
+    /// - Parameter changed: workloads with new orders.
+    func noteMissingImages(of changed: Set<WorkloadName>, _ placing: Placing) {
+        for name in changed.union(placing.facts.unprepared) {
+            let wish = placing.order(of: name)?.wish
+            let isReplacing = keeper.instances(of: name).contains { entry in
+                entry.isRunning && entry.placement.scope == .domain
+                    && entry.wish.launchVersion != wish?.launchVersion
+            }
+            let isMissing = isReplacing && wish.map { !missingImages(of: $0).isEmpty } == true
+            guard isMissing != placing.facts.unprepared.contains(name) else { continue }
+            if isMissing {
+                placing.facts.unprepared.insert(name)
+            } else {
+                placing.facts.unprepared.remove(name)
+            }
+            if !isMissing, let wish { placing.facts.obstacles[name] = placing.obstacle(to: wish) }
+            placing.isOutdated = true
+        }
+        fetches = fetches.filter { $0.value.process != nil || placing.facts.unprepared.contains($0.key) }
+    }
+
+    func fetchImages(_ placing: Placing, at now: MonotonicTime) {
+        for name in placing.facts.unprepared {
+            var fetch = fetches[name] ?? ImageFetch()
+            if fetch.failures >= Limits.failuresBeforeMove {
+                placing.refuse(
+                    name, because: "its image can't be fetched; see \(files.paths.runnerLog) there")
+            }
+            // Another host begins the new version, and fetches it itself.
+            let isLeaving = placing.placer.sheet.claims[Slot(name)]?.standing == .leaving
+            guard fetch.process == nil, fetch.due <= now, let wish = placing.order(of: name)?.wish else {
+                continue
+            }
+            let words = ["image", "pull"] + missingImages(of: wish)
+            if !isLeaving,
+                let process = launch.run(mesh: words, with: wish.surroundings + wish.orderedImagesVariable)
+            {
+                fetch.process = process
+                let pidfd = mesh_pidfd_open(process)
+                watch(pidfd, as: .fetch(name, pidfd: pidfd))
+            }
+            fetches[name] = fetch
+        }
+    }
+
+    /// Whether the images are here now, `noteMissingImages` sees.
+    func fetchEnded(_ name: WorkloadName) {
+        guard var fetch = fetches[name], let process = fetch.process else { return }
+        waitpid(process, nil, 0)
+        (fetch.process, fetch.failures) = (nil, fetch.failures + 1)
+        fetch.due = Runner.now() + Wish.Restart.pause(after: UInt64(fetch.failures) + 3)
+        fetches[name] = fetch
+    }
+
+    private func missingImages(of wish: Wish) -> [String] {
+        let ordered = ImageDigests(
+            parsing: wish.orderedImagesVariable.first.map {
+                String($0.dropFirst(MeshPaths.orderedImageName.count + 1))
+            } ?? "")
+        return (wish.typed?.images ?? []).compactMap { try? ImageName(parsing: $0.name) }.filter { name in
+            let stored = OwnFile.read(files.paths.imageFile(name), atMost: Limits.runnerFrameBytesMaximum)
+                .flatMap { try? StoredImage(canonical: $0) }
+            return stored == nil || ordered[name].map { $0 != stored?.digest } == true
+        }.map(\.familiar)
+    }
+}
+
+extension Wish {
+    fileprivate var orderedImagesVariable: [String] {
+        environment.filter { $0.hasPrefix(MeshPaths.orderedImageName + "=") }
+    }
+}

@@ -1,0 +1,69 @@
+// A new version that fails before it has proved itself is replaced by the former one, with no operator at hand.
+//
+// `mesh apply` signs that way back beforehand: the former order, numbered directly behind the new one. The host on which an instance
+// fails puts it in force, and all others follow it as they do any order. Once an instance has proved the version, `mesh apply`
+// sends its order again with a later number, which ends the fallback. So a proof wins over a failure in another part of a cut.
+
+import Placement
+import Primitives
+import SidecarProtocol
+
+extension Placing {
+    /// Call it when the order or the former order about a workload has changed.
+    func reviewFallback(of key: String) {
+        guard let order = orders[key]?.order, let name = order.wish?.workload else { return }
+        fallbacks[name] = nil
+        guard hasFallback(order), let bytes = formerOrders[key], let fallback = try? read(bytes),
+            fallback.key == key
+        else { return }
+        fallbacks[name] = fallback
+    }
+
+    func hasFallback(_ order: PlacementOrder) -> Bool {
+        formerOrders[order.key].flatMap { PlacementOrder(accepted: $0) }?.issuedAt == order.fallbackTime
+    }
+
+    func fallBack(_ keeper: Keeper, at now: MonotonicTime, _ log: (String) -> Void) {
+        for (name, fallback) in fallbacks {
+            guard let failed = orders[fallback.key], let bytes = formerOrders[fallback.key],
+                !placer.hasProved(name),
+                Runner.wall() < fallback.issuedAt + Limits.trialSpan
+            else {
+                fallbacks[name] = nil
+                continue
+            }
+            guard let version = works[name]?.version,
+                let cause = keeper.failure(of: name, in: scope, by: version)
+            else {
+                continue
+            }
+            log("\(name) goes back to its former version")
+            files.saveSoon(bytes, as: fallback.key, at: now)
+            store?.write(fallback.key, bytes)
+            take(fallback, bytes)
+            keepFormer(failed.bytes, of: fallback.key, at: now)
+            facts.setbacks.append(Setback(name, version: version, cause))
+        }
+    }
+}
+
+extension Keeper {
+    /// Nil unless an instance of this version has ended, or is unhealthy.
+    fileprivate func failure(of name: WorkloadName, in scope: OrderScope, by version: UInt64) -> Setback
+        .Cause?
+    {
+        for entry in instances(of: name)
+        where entry.placement.scope == scope && entry.placement.version == version {
+            if let health = entry.standing, health.state == .unhealthy,
+                entry.isRunning || entry.endsUnhealthy != nil
+            {
+                return .unhealthy(health.reason)
+            }
+            guard entry.failures > 0, case .idle(let due) = entry.phase, let end = entry.lastEnd,
+                due != nil || !end.isClean
+            else { continue }
+            return .ended(end.text)
+        }
+        return nil
+    }
+}

@@ -1,0 +1,92 @@
+// Work is spread again once a host has joined or come back, and a version waits for its image.
+
+import Placement
+import Primitives
+import SidecarProtocol
+import Simulator
+import Testing
+
+@Suite("Spreading work") struct SpreadTests {
+    private func world(_ hosts: Int, seed: UInt64) -> PlacementWorld {
+        var capacity = PlaceSettings.Reserve()
+        (capacity.memory, capacity.processors) = (64 << 30, 64_000)
+        return PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
+    }
+
+    private func wish(_ name: String, _ count: UInt64) throws -> PlacedWish {
+        var wish = PlacedWish(workload: try WorkloadName(namespace: "default", name: name), version: 1)
+        wish.place.count = .number(count)
+        return wish
+    }
+
+    private func counts(_ name: String, _ world: PlacementWorld) -> [Int] {
+        world.hosts.map { $0.programs.keys.count { $0.workload.name == name } }
+    }
+
+    @Test(
+        "hosts that join get their share after a minute, one instance at a time, and none is missing meanwhile"
+    )
+    func joins() throws {
+        for seed: UInt64 in 1...5 {
+            var world = world(1, seed: seed)
+            var state = try wish("state", 3)
+            state.place.endsFirst = true
+            for wish in [try wish("web", 6), try wish("api", 2), try wish("single", 1), state] {
+                world.apply(wish, on: 0)
+            }
+            world.run(for: .seconds(2))
+            for _ in 0..<2 { world.join() }
+            world.run(for: .seconds(55))
+            #expect(world.tally.starts == 12)
+            for _ in 0..<2_000 {
+                world.run(for: .milliseconds(50))
+                let programs = world.hosts.flatMap(\.programs.values)
+                #expect(
+                    programs.count <= 13 && programs.count { $0.launch.standing == .ready } >= 12,
+                    "seed \(seed)")
+            }
+            #expect(counts("web", world) == [2, 2, 2] && counts("api", world).max() == 1, "seed \(seed)")
+            #expect(counts("single", world) == [1, 0, 0] && counts("state", world) == [3, 0, 0])
+            #expect(world.tally.starts == 17 && world.shortcomings.isEmpty, "seed \(seed): \(world.tally)")
+        }
+    }
+
+    @Test("a host that comes and goes gets no work, and a link that fails for 2 s again and again moves none")
+    func unsteady() throws {
+        var world = world(2, seed: 1)
+        world.run(for: .seconds(1))
+        world.apply(try wish("web", 2), on: 0)
+        world.run(for: .seconds(2))
+        for _ in 0..<20 {
+            world.cut([0, 1])
+            world.run(for: .seconds(2))
+            world.heal()
+            world.run(for: .seconds(5))
+        }
+        #expect(world.tally.starts == 2 && world.tally.ends == 0, "\(world.tally)")
+        for round: UInt64 in 1...5 {
+            world.crash(1)
+            world.run(for: .seconds(5))
+            world.restart(1, begun: 1_000 + round)
+            world.run(for: .seconds(40))
+        }
+        #expect(world.tally.starts == 3 && counts("web", world) == [2, 0], "\(world.tally)")
+        world.run(for: .seconds(40))
+        #expect(counts("web", world) == [1, 1])
+    }
+
+    @Test("an instance serves on until its host has the image of the new version")
+    func images() throws {
+        var world = world(1, seed: 1)
+        var web = try wish("web", 1)
+        world.apply(web, on: 0)
+        world.run(for: .seconds(1))
+        (web.version, world.hosts[0].facts.unprepared) = (2, [web.workload])
+        world.apply(web, on: 0)
+        world.run(for: .seconds(30))
+        #expect(world.hosts[0].programs.values.map(\.launch.version) == [1])
+        world.hosts[0].facts.unprepared = []
+        world.run(for: .seconds(2))
+        #expect(world.shortcomings.isEmpty, "\(world.shortcomings)")
+    }
+}
