@@ -61,6 +61,8 @@ final class Runner {
     var fetches: [WorkloadName: ImageFetch] = [:]
     private var checks: [CheckName: (check: RunningCheck, tokens: [UInt64])] = [:]
     private var isEnding = false
+    /// The host shuts down: until then it waits for other hosts to take its work over.
+    var handsOverUntil: MonotonicTime?
     /// Whether it ends as soon as all workloads have.
     private var isClosing = false
     /// When a runner that keeps nothing ends; nil while it keeps something, or is asked.
@@ -106,6 +108,10 @@ final class Runner {
                 scale(at: Runner.now())
             }
             settle()
+            if handsOverUntil != nil, !isClosing, isHandedOver(at: Runner.now()) {
+                isClosing = true
+                carryOut(keeper.close(at: Runner.now()))
+            }
             killLateEndings(at: Runner.now())
             if isEnding || isClosing && !keeper.kept.values.contains(where: \.phase.isEnding) { return }
             if isIdle(at: Runner.now()) { return }
@@ -151,9 +157,8 @@ final class Runner {
             var signal = mesh_signal()
             while mesh_read_signal(signals, &signal) == 0 {}
             // Alone it may go: the next one takes over. A host that ends has no next one.
-            if !isClosing, HostEnd.isNear {
-                isClosing = true
-                carryOut(keeper.close(at: Runner.now()))
+            if handsOverUntil == nil, HostEnd.isNear {
+                beginHandOver(at: Runner.now())
             } else {
                 isEnding = true
             }

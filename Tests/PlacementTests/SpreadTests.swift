@@ -29,7 +29,7 @@ import Testing
     func joins() throws {
         for seed: UInt64 in 1...5 {
             var world = world(1, seed: seed)
-            var state = try wish("state", 3)
+            var state = try wish("store", 3)
             state.place.endsFirst = true
             for wish in [try wish("web", 6), try wish("api", 2), try wish("single", 1), state] {
                 world.apply(wish, on: 0)
@@ -46,7 +46,7 @@ import Testing
                     "seed \(seed)")
             }
             #expect(counts("web", world) == [2, 2, 2] && counts("api", world).max() == 1, "seed \(seed)")
-            #expect(counts("single", world) == [1, 0, 0] && counts("state", world) == [3, 0, 0])
+            #expect(counts("single", world) == [1, 0, 0] && counts("store", world) == [3, 0, 0])
             #expect(world.tally.starts == 17 && world.shortcomings.isEmpty, "seed \(seed): \(world.tally)")
         }
     }

@@ -77,12 +77,12 @@ struct DomainHosts {
         let last = StoredOrders.order(order.key, scope, in: runner.paths)
         // It follows the last one and that one's fallback, whatever the clocks of the hosts say.
         if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
-        order.origin = ImageHost.ownName(runner.paths).map {
-            PlacementOrder.Origin(host: $0, predecessor: last?.issuedAt ?? WallTime(milliseconds: 0))
-        }
+        let host = ImageHost.ownName(runner.paths)
+        order.origin = host.map { PlacementOrder.Origin(host: $0, after: last) }
         _ = try ask(.place(try encoded(order)))
         guard let fallback else { return }
-        let next = PlacementOrder(domain: order.domain, issuedAt: order.fallbackTime, subject: fallback)
+        var next = PlacementOrder(domain: order.domain, issuedAt: order.fallbackTime, subject: fallback)
+        next.origin = host.map { PlacementOrder.Origin(host: $0, after: order) }
         _ = try ask(.placeFormer(try encoded(next)))
     }
 

@@ -9,6 +9,7 @@ extension Placing {
     func domainFacts(_ keeper: Keeper, _ uses: VolumeUses, at now: MonotonicTime) -> HostPlacer.Facts {
         if let due = store?.looksAt, due <= now { look(at: now) }
         var facts = facts
+        if isShuttingDown { facts.duty = .drained }
         for name in ownNames { facts.obstacles[name] = "it runs one of its own by that name" }
         facts.details.own = ownNames.filter { !IdentityPattern.meshOwn.matches($0) }
         // A volume is there with the first start of its workload.

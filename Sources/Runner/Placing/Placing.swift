@@ -39,6 +39,9 @@ final class Placing {
     /// Workloads that this host runs by orders of its own, and so not for the domain.
     var ownNames: Set<WorkloadName> = [] { didSet { if ownNames != oldValue { isOutdated = true } } }
 
+    /// The host hands its work over, whatever duty it has.
+    var isShuttingDown = false { didSet { isOutdated = true } }
+
     /// Whether something is known that the last decision didn't know.
     var isOutdated = true
     private var decidedOn: [Slot: HostPlacer.Launch] = [:]

@@ -29,11 +29,15 @@ package struct PlacementOrder: Hashable, Sendable {
     package struct Origin: Hashable, Sendable {
         /// Where it was typed.
         package var host: String
-        /// The number of the order that it replaces; 0 where its author knew none.
-        package var predecessor: WallTime
+        /// For each host, the number of the last order from there that went before this one.
+        package fileprivate(set) var predecessors: [String: WallTime] = [:]
 
-        package init(host: String, predecessor: WallTime) {
-            (self.host, self.predecessor) = (host, predecessor)
+        /// - Parameter last: the order that the new one replaces.
+        package init(host: String, after last: PlacementOrder?) {
+            self.host = host
+            guard let last, let origin = last.origin else { return }
+            predecessors = origin.predecessors
+            predecessors[origin.host] = last.issuedAt
         }
     }
 
@@ -72,8 +76,10 @@ package struct PlacementOrder: Hashable, Sendable {
 
     /// Whether it replaces another one that its author didn't know of.
     package func overrides(_ other: PlacementOrder) -> Bool {
-        origin.map { $0.predecessor < other.issuedAt && $0.host != other.origin?.host } == true
-            && changesSpec(of: other)
+        guard let origin, let host = other.origin?.host, host != origin.host, changesSpec(of: other) else {
+            return false
+        }
+        return origin.predecessors[host].map { $0 < other.issuedAt } ?? true
     }
 
     /// Whether it says something else than another one, apart from stops, restarts and moves of its home.
@@ -108,8 +114,11 @@ extension PlacementOrder {
         fields.known[Key.domain] = domain.map { .bytes($0.bytes) }
         fields.known[Key.issuedAt] = .unsigned(UInt64(clamping: issuedAt.milliseconds))
         fields.known[Key.subject] = subject.item
-        fields.known[Key.origin] = origin.map {
-            .array([.text($0.host), .unsigned(UInt64(clamping: $0.predecessor.milliseconds))])
+        fields.known[Key.origin] = origin.map { origin in
+            let pairs = origin.predecessors.map {
+                CBOR.Pair(.text($0), .unsigned(UInt64(clamping: $1.milliseconds)))
+            }
+            return .array([.text(origin.host), .map(pairs)])
         }
         let signed = SignedBytes(body: fields.encoded(), context: .placementOrder, signedBy: key)
         return CBOR.array([.bytes(signed.encoded()), .bytes(certificate.encoded)]).encoded()
@@ -197,9 +206,15 @@ extension PlacementOrder {
             domain: domain, issuedAt: WallTime(milliseconds: Int64(milliseconds)),
             subject: try Subject(fields[Key.subject] ?? .null))
         guard case .array(let parts)? = fields[Key.origin], parts.count >= 2, case .text(let host) = parts[0],
-            case .unsigned(let time) = parts[1], time <= Limits.wallTimeMaximum
+            case .map(let pairs) = parts[1]
         else { return }
-        origin = Origin(host: host, predecessor: WallTime(milliseconds: Int64(time)))
+        origin = Origin(host: host, after: nil)
+        for pair in pairs {
+            guard case .text(let host) = pair.key, case .unsigned(let time) = pair.value,
+                time <= Limits.wallTimeMaximum
+            else { throw .unexpected(field: "predecessors") }
+            origin?.predecessors[host] = WallTime(milliseconds: Int64(time))
+        }
     }
 }
 

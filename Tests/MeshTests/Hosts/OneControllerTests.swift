@@ -142,4 +142,32 @@ struct OneControllerTests {
             #expect(try await b.type("logs", "web").hasSuffix("one\nof b\n"))
         }
     }
+
+    @Test("a host that is shut down ends its work once another one runs it, and takes work again afterwards")
+    func shutdown() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b) = (hosts[0], hosts[1])
+            // As systemd has it while the host goes down.
+            try a.mesh.write("#!/bin/sh\necho stopping\n", to: a.mesh.bin + "/systemctl", mode: 0o755)
+            let file = try a.config(
+                "web",
+                "command: [sh, -c, \"echo start >>runs; trap 'echo end >>runs; exit' TERM; sleep infinity & wait\"]"
+            )
+            #expect(try await a.mesh("apply", file, environment: ["INVOCATION_ID": "1"]).isSuccess)
+            try await b.type("join", "--host", "b", try await a.invite("--may-run", "*/*"))
+            try await eventually("both hosts") { try await a.type("why", "web").contains("b could run it") }
+            let runner = try #require(
+                await a.processes().first {
+                    ProcessFile.read("/proc/\($0)/cmdline").contains("mesh-runner\0--detach")
+                })
+            kill(runner, SIGTERM)
+            try await eventually("the runner's end", within: .seconds(60)) { !Processes.isAlive(Int(runner)) }
+            #expect(
+                try String(contentsOfFile: a.mesh.work + "/runs", encoding: .utf8) == "start\nstart\nend\n")
+            try await eventually("the host to be open again") {
+                _ = try await a.rows()
+                return try await b.type("why", "web").contains("could run it")
+            }
+        }
+    }
 }

@@ -15,13 +15,14 @@ import Testing
         contents.names = [IdentityPattern(namespace: .any, name: .any)]
         let web = try WorkloadName(namespace: "shop", name: "web")
         let wish = Wish(workload: web, configuration: [1], source: "/web.yaml", folder: "/")
-        let order = PlacementOrder(
+        var order = PlacementOrder(
             domain: trust.bundle.id, issuedAt: TrustFixture.now,
             subject: .run(wish, isStopped: false, turn: 3))
+        for host in ["a", "b"] { order.origin = PlacementOrder.Origin(host: host, after: order) }
         let bytes = order.signed(by: key, certificate: try contents.signed(by: trust.rootKeys))
         let property: Mutations.Property = (
             "placement-order",
-            { bytes in
+            { [order] bytes in
                 guard let read = try? PlacementOrder(canonical: bytes, verifiedBy: trust.bundle) else {
                     return
                 }
