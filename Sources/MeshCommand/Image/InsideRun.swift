@@ -4,12 +4,12 @@ import Glibc
 import SidecarProtocol
 
 enum InsideRun {
-    static func run(_ words: [String]) throws(Complaint) -> ToolRun {
+    static func run(_ words: [String], through pipe: ToolRun.Pipe? = nil) throws(Complaint) -> ToolRun {
         guard let launcher = ProgramSearch.own("mesh-launch") else {
             throw Complaint(
                 "mesh-launch is neither beside mesh nor on the PATH", fix: "install all of mesh together")
         }
-        return try ToolRun.run([launcher, "--inside-ids"] + words)
+        return try ToolRun.run([launcher, "--inside-ids"] + words, through: pipe)
     }
 
     /// Runs a shell's script that unpacks what somebody else may have packed, an image or a volume: whatever lies in it,

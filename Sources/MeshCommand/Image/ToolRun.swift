@@ -12,6 +12,16 @@ struct ToolRun {
 
     var hasSucceeded: Bool { status == 0 }
 
+    /// A pipe in the place of one of the program's standard streams, and the code that serves its other end.
+    struct Pipe {
+        let stream: Int32
+        let serve: (Int32) throws(Complaint) -> Void
+
+        init(_ stream: Int32, serve: @escaping (Int32) throws(Complaint) -> Void) {
+            (self.stream, self.serve) = (stream, serve)
+        }
+    }
+
     /// Runs a program to its end.
     ///
     /// - Parameters:
@@ -19,7 +29,7 @@ struct ToolRun {
     ///   - isShown: its standard output is this one's standard error, a terminal on which it may draw.
     ///   - hasStalled: asked each second; true ends it.
     static func run(
-        _ words: [String], isShown: Bool = false, hasStalled: (() -> Bool)? = nil
+        _ words: [String], isShown: Bool = false, through pipe: Pipe? = nil, hasStalled: (() -> Bool)? = nil
     ) throws(Complaint) -> ToolRun {
         let (output, complaints) = (mesh_memory_file("output"), mesh_memory_file("complaints"))
         defer { for file in [output, complaints] where file >= 0 { close(file) } }
@@ -29,12 +39,28 @@ struct ToolRun {
         posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
         posix_spawn_file_actions_adddup2(&actions, isShown ? STDERR_FILENO : output, STDOUT_FILENO)
         posix_spawn_file_actions_adddup2(&actions, complaints, STDERR_FILENO)
+        var ends: [Int32] = [-1, -1]
+        if let pipe {
+            guard Glibc.pipe(&ends) == 0 else { throw missing(words[0], errno) }
+            for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
+            if pipe.stream == STDIN_FILENO { ends.reverse() }
+            posix_spawn_file_actions_adddup2(&actions, ends[1], pipe.stream)
+        }
         let arguments = words.map { strdup($0) } + [nil]
         defer { for argument in arguments { free(argument) } }
         var process: pid_t = 0
         let code = posix_spawnp(&process, words[0], &actions, nil, arguments, mesh_environment())
+        var served: Result<Void, Complaint> = .success(())
+        if let pipe {
+            close(ends[1])
+            let former = signal(SIGPIPE, SIG_IGN)
+            if code == 0 { served = Result { () throws(Complaint) in try pipe.serve(ends[0]) } }
+            signal(SIGPIPE, former)
+            close(ends[0])
+        }
         guard code == 0 else { throw missing(words[0], code) }
         let status = wait(for: process, hasStalled)
+        try served.get()
         return ToolRun(
             status: status, output: try content(output),
             complaints: String(decoding: try content(complaints), as: UTF8.self))

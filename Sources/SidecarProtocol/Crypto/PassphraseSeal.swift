@@ -1,0 +1,61 @@
+// A stream of any length, encrypted under a passphrase.
+//
+//     header   "mesh sealed 1\n", 16 bytes of salt
+//     piece…   4 bytes of length, big-endian, and so many bytes of ChaCha20-Poly1305
+//
+// Argon2id makes the key. A piece's nonce is its number, so that none can be moved or left out. An empty piece ends the
+// stream, so that it can't be cut short either.
+
+import CSodium
+
+package struct PassphraseSeal {
+    package static let saltByteCount = 16
+    private static let mark = Array("mesh sealed 1\n".utf8)
+    package static let headerByteCount = mark.count + saltByteCount
+    package static let pieceBytesMaximum = 1 << 20
+
+    package let header: [UInt8]
+    private let cipher: AEAD
+    private var number: UInt64 = 0
+
+    package static func header(salt: [UInt8]) -> [UInt8] { mark + salt }
+
+    package static func isHeader(_ bytes: [UInt8]) -> Bool {
+        bytes.count == headerByteCount && bytes.starts(with: mark)
+    }
+
+    /// Nil where the header is none, or where the 64 MiB that Argon2id takes aren't there.
+    package init?(header: [UInt8], passphrase: [UInt8]) {
+        guard PassphraseSeal.isHeader(header), sodium_init() >= 0 else { return nil }
+        var status: Int32 = -1
+        let key = SecretBytes(count: AEAD.keyByteCount) { out in
+            status = crypto_pwhash(
+                out.baseAddress!.assumingMemoryBound(to: UInt8.self), UInt64(out.count),
+                passphrase.map { CChar(truncatingIfNeeded: $0) }, UInt64(passphrase.count),
+                Array(header.suffix(PassphraseSeal.saltByteCount)), 4, 64 << 20,
+                crypto_pwhash_alg_argon2id13())
+        }
+        guard status == 0 else { return nil }
+        self.header = header
+        cipher = AEAD(.chaChaPoly, key: key)
+    }
+
+    /// The next piece, with its length.
+    package mutating func seal(_ piece: [UInt8]) -> [UInt8] {
+        defer { number += 1 }
+        let sealed = cipher.seal(nonce: number, associatedData: header, plaintext: piece)
+        return withUnsafeBytes(of: UInt32(sealed.count).bigEndian) { Array($0) } + sealed
+    }
+
+    /// How many bytes follow these four; nil where no piece is so long.
+    package static func length(_ bytes: [UInt8]) -> Int? {
+        let length = bytes.reduce(0) { $0 << 8 | Int($1) }
+        return bytes.count == 4 && length <= pieceBytesMaximum + AEAD.tagByteCount ? length : nil
+    }
+
+    /// Nil where it isn't the next piece under this passphrase.
+    package mutating func open(_ sealed: [UInt8]) -> [UInt8]? {
+        defer { number += 1 }
+        return try? cipher.open(nonce: number, associatedData: header, ciphertext: sealed)
+    }
+}
