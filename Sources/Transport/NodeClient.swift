@@ -25,6 +25,8 @@ package final class NodeClient {
         case callRequested([UInt8], issuerKeyID: [UInt8], places: [Endpoint])
         /// A call waits at a relay.
         case callWaits(CallNumber, at: [Endpoint])
+        /// The host's trust bundle has this number.
+        case trust(sequence: UInt64)
         /// The node hasn't taken the last message, and says why.
         case refused(String)
         case disconnected(String)
@@ -113,7 +115,8 @@ package final class NodeClient {
             report(.callRequested(sealed, issuerKeyID: issuer, places: places))
         case .reach(.fetch(let number, let places)): report(.callWaits(number, at: places))
         case .reach(.detours(let places, let isOpen)): report(.detours(places, isOpen: isOpen))
-        case .status, .hosts, .probe, .probed, .renewal, .renewed, .reach, .news, .unknown: break
+        case .trust(let sequence): report(.trust(sequence: sequence))
+        case .manager, .status, .hosts, .probe, .probed, .renewal, .renewed, .reach, .news, .unknown: break
         }
     }
 

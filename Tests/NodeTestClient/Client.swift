@@ -72,6 +72,7 @@ final class Client {
         case .tombstone(let bytes):
             let tombstone = try! Tombstone(canonical: bytes)
             say("tombstone \(tombstone.instance) \(tombstone.incarnation)")
+        case .trust(let sequence): say("trust \(sequence)")
         case .policy(.head(let head)): say("policy \(head)")
         case .policy, .reachable, .detours, .callRequested, .callWaits: break
         case .refused(let reason): say("refused \(reason)")

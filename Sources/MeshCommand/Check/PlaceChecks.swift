@@ -130,7 +130,7 @@ enum PlaceChecks {
                         "trust", "the issuer of \(domain) is at \(used) % of its life and isn't renewed",
                         fix: files.hasRootKey
                             ? "mesh identity renew any workload, and see the node's log"
-                            : "mesh trust request, sign and install")
+                            : (try? DomainManagers(paths))?.wayOut ?? "mesh trust request, sign and install")
                 }
             }
             return .ok("trust", "\(domain), valid until \(WallClock.rfc3339(end))")

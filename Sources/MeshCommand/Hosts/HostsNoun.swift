@@ -5,8 +5,12 @@ import SidecarProtocol
 struct HostsNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "hosts",
-        abstract: "See the hosts of the trust domain, have more of them operate it, and remove one.",
-        subcommands: [HostsList.self, HostsPromote.self, HostsRemove.self], defaultSubcommand: HostsList.self)
+        abstract: "See the hosts of the trust domain, make managers, remove a host, and back one up.",
+        subcommands: [
+            HostsList.self, HostsPromote.self, HostsRemove.self, HostsAccept.self, HostsBackup.self,
+            HostsRestore.self,
+        ],
+        defaultSubcommand: HostsList.self)
 }
 
 struct HostsList: Verb {
@@ -15,8 +19,9 @@ struct HostsList: Verb {
         abstract: "List the domain's hosts: where they are, since when, and their versions.",
         discussion: """
             Of hosts that this one has seen. SINCE is when it first was, SEEN when it last was; a host that is \
-            connected, or heard of through others, is here now. One that OPERATES the domain has the keys for it: mesh \
-            apply, restart, stop, lock, drain and hosts remove work there for all hosts.
+            connected, or heard of through others, is here now. A manager can deploy, invite, remove hosts, change the \
+            policy and renew certificates. An operator can deploy, lock and remove hosts. A standby can take over once no \
+            manager answers.
 
             Exit codes: 0 listed; 1 no node runs here, or it doesn't answer.
             """)
@@ -25,15 +30,16 @@ struct HostsList: Verb {
 
     func answer() throws -> Answer {
         let hosts = try HostsList.hosts(options.place.paths)
-        if options.json { return Answer(text: "\(HostsList.json(hosts))\n") }
-        var table = Table(["HOST", "ADDRESSES", "SINCE", "SEEN", "VERSION", "OPERATES"])
+        let managers = try DomainManagers(options.place.paths)
+        if options.json { return Answer(text: "\(HostsList.json(hosts, managers))\n") }
+        var table = Table(["HOST", "ADDRESSES", "SINCE", "SEEN", "VERSION", "ROLE"])
         for host in hosts {
             table.add([
                 host.name + (host.isOwn ? " (this one)" : ""),
                 host.endpoints.isEmpty ? "-" : host.endpoints.map(\.description).joined(separator: ", "),
                 WallClock.rfc3339(Int(host.firstSeen.seconds)),
                 host.isHere ? "now" : WallClock.rfc3339(Int(host.lastSeen.seconds)),
-                host.version.isEmpty ? "-" : host.version, host.mayOperate ? "yes" : "-",
+                host.version.isEmpty ? "-" : host.version, managers?.role(of: host) ?? "-",
             ])
         }
         let isMissing = hosts.contains { !$0.isHere && !$0.isOwn }
@@ -41,7 +47,7 @@ struct HostsList: Verb {
         return Answer(
             text: hosts.isEmpty
                 ? "no host is known yet, this one included: another joins by mesh invite\n"
-                : table.text + internet)
+                : table.text + internet + (managers?.wayOut.map { "no manager answers: \($0)\n" } ?? ""))
     }
 
     static func hosts(_ paths: MeshPaths) throws(Complaint) -> [KnownHost] {
@@ -61,7 +67,7 @@ struct HostsList: Verb {
         }
     }
 
-    private static func json(_ hosts: [KnownHost]) -> JSON {
+    private static func json(_ hosts: [KnownHost], _ managers: DomainManagers?) -> JSON {
         .list(
             hosts.map { host in
                 .object([
@@ -72,6 +78,8 @@ struct HostsList: Verb {
                     "here": .bool(host.isHere), "own": .bool(host.isOwn),
                     "version": host.version.isEmpty ? .null : .text(host.version),
                     "issuer_key_id": .text(host.issuerKeyID.hex), "operates": .bool(host.mayOperate),
+                    "manager": .bool(managers?.manages(host) ?? false),
+                    "standby": .bool(managers?.mayTakeOver(host) ?? false),
                     "operating_key_ids": .list(host.keyIDs.map { .text($0.hex) }),
                 ])
             })
@@ -85,8 +93,11 @@ struct HostsRemove: Verb {
             Revokes its issuer, its operator's and its policy key by the domain's signed policy, which every host hears \
             of: sessions and flows with its programs end at once, nobody talks to them again, and nobody follows what \
             its keys or copies of them sign. Orders that they have signed, and that still hold, are signed anew here, so \
-            that what runs goes on. Where this host has the root's key, it makes the policy key that this needs. To come \
+            that what runs goes on. A manager's root ends, too, and goes on certifying only the hosts that stay. To come \
             back, the host joins anew (mesh join --leave).
+
+            A standby that removes the last manager takes over. Without a policy key of its own it waits until no manager \
+            has answered for ten minutes.
 
             Exit codes: 0 removed; 1 not so, or a sidecar here doesn't decide by it yet.
             """)
@@ -95,47 +106,41 @@ struct HostsRemove: Verb {
 
     @Option(help: "For people: records and mesh policy show print it.") var reason = ""
 
+    @Flag(
+        help: "Become a manager in the place of a lost one; each other host confirms it by mesh hosts accept."
+    )
+    var takeOver = false
+
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
         let paths = options.place.paths
-        let hosts = try HostsList.hosts(paths)
-        guard let host = hosts.first(where: { $0.name == name.lowercased() }) else {
-            let names = hosts.filter { !$0.isOwn }.map(\.name).joined(separator: ", ")
-            throw Complaint(
-                "no host \(name) is known here", fix: names.isEmpty ? "see mesh hosts" : "there are \(names)")
-        }
-        guard !host.isOwn else {
-            throw Complaint("\(host.name) is this very host", fix: "do it on one that stays")
-        }
-        let place = options.place.arguments
-        if FileStatus(paths.policyCertificateFile) == nil, FileStatus(paths.rootKeyFile) != nil {
-            _ = try TrustPolicyKey.parse(place).answer()
-        }
+        var removal = try HostRemoval(name, paths, isForced: takeOver)
+        let (host, place) = (removal.host, options.place.arguments)
+        try removal.prepare()
         // Before anything is changed.
         _ = try PolicyKey.installed(paths)
-        // Its certificates are renewed for nobody who isn't in the register.
-        if FileStatus(paths.rootKeyFile) != nil { try IssuerLink.ask(.remove(host: host.name), paths) }
-        // A host could name keys that are another's.
-        let others = Set(hosts.filter { $0.name != host.name }.flatMap(\.keyIDs))
-        let ending = [host.issuerKeyID] + host.keyIDs.filter { !others.contains($0) }
+        let (ending, doubtful) = (try removal.revokedKeys(), removal.doubtfulKeys)
         StandingOrders.listen(options.place)
-        let left = try StandingOrders.signAnew(paths) { certificate in
-            certificate.revocableKeyIDs.contains { ending.contains($0) }
-        }
+        let left = try removal.signOrdersAnew(revoking: ending)
         let words =
             ending.map { "issuer:\($0.hex)" } + ["--reason", reason.isEmpty ? "host \(host.name)" : reason]
         if let domain = DomainHosts.running(paths), domain.key != nil {
             try domain.send(.host(host.name, duty: PlacementOrder.removedDuty, labels: [:]))
         }
         var answer = try IdentityRevoke.parse(words + place + (options.json ? ["--json"] : [])).answer()
-        let doubtful = host.keyIDs.filter { others.contains($0) }
+        let notes = (try removal.endRoots(revoking: ending) + removal.takeoverNotes).map {
+            Table.visible($0) + "\n"
+        }.joined()
         answer.warning += HostsRemove.notes(
-            left, doubtful + (try StandingOrders.strangeKeys(paths, besides: hosts)))
-        guard !options.json else { return answer }
+            left, doubtful + (try StandingOrders.strangeKeys(paths, besides: removal.hosts)))
+        guard !options.json else {
+            answer.warning += notes
+            return answer
+        }
         return Answer(
             text: "host \(host.name) is removed: its programs reach nobody, and nobody reaches them\n"
-                + answer.text, exitCode: answer.exitCode, warning: answer.warning)
+                + answer.text + notes, exitCode: answer.exitCode, warning: answer.warning)
     }
 
     /// - Parameter doubtful: keys that several hosts call their own, or none.
@@ -156,29 +161,36 @@ struct HostsRemove: Verb {
 
 struct HostsPromote: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "promote", abstract: "Have another host operate the domain, too.",
+        commandName: "promote", abstract: "Make another host a manager, too.",
         discussion: """
-            Typed on the host with the domain's root. The other one must have been let in to run everything ('*/*'); it \
-            makes an operator's and a policy key, which this host signs and renews. From then on mesh apply, restart, stop, \
-            lock, drain and hosts remove work there for all hosts, also once this one is lost. Hosts that joined by mesh \
-            apply --invite have these keys from the beginning.
+            Typed on a manager. The other host must have been let in to run everything ('*/*'). It makes a root, an \
+            operator's and a policy key of its own, and no private key travels. From then on it can deploy, invite, remove \
+            hosts, change the policy and renew certificates, also once this one is lost. A domain has seven managers at most.
 
-            Exit codes: 0 it may; 1 not so.
+            Exit codes: 0 it is one, or will be once it connects; 1 not so.
             """)
 
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var name: String
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
-        let name = name.lowercased()
-        try IssuerLink.ask(.promote(host: name), options.place.paths)
-        return options.json
-            ? Answer(text: "\(JSON.object(["host": .text(name), "operates": .bool(true)]))\n")
-            : Answer(
-                text: """
-                    \(name) may operate the domain; it gets its keys within half an hour, or at once by this command there:
-                    mesh node reload
-
-                    """)
+        let (name, paths) = (name.lowercased(), options.place.paths)
+        try DomainManagers.refuseUnlessManager(paths)
+        try IssuerLink.ask(.promote(host: name), paths)
+        try DomainManagers.spread(paths)
+        let isDone =
+            try DomainManagers(paths).map { managers in
+                managers.hosts.contains { $0.name == name && managers.manages($0) }
+            } ?? false
+        guard !options.json else {
+            let facts: JSON = .object([
+                "host": .text(name), "operates": .bool(true), "manager": .bool(isDone),
+            ])
+            return Answer(text: "\(facts)\n")
+        }
+        return Answer(
+            text: isDone
+                ? "\(name) is a manager\n"
+                : "\(name) becomes a manager once it connects to this host, and runs this release of mesh\n")
     }
 }

@@ -37,6 +37,9 @@ struct Invite: Verb {
 
     @Option(help: "How many hosts may join by the code.") var hosts = 1
 
+    @Flag(help: "The hosts may run everything, and become managers until the domain has five.") var managers =
+        false
+
     @Option(help: "For how long the code is good: 90s, 10m at most.") var ttl = "10m"
 
     @Flag(help: "Make no code, and let nobody in any more by those that were made before.") var cancel = false
@@ -49,6 +52,9 @@ struct Invite: Verb {
             throw ValidationError(
                 "--hosts \(hosts) is not possible; use 1 to \(Limits.invitationHostsMaximum)")
         }
+        guard !managers || names.isEmpty || names.contains("*/*") else {
+            throw ValidationError("a manager may run everything; leave --may-run or --managers out")
+        }
         guard names.count <= Limits.certificateListMaximum else {
             throw ValidationError("--may-run may be given \(Limits.certificateListMaximum) times at most")
         }
@@ -56,7 +62,7 @@ struct Invite: Verb {
 
     func answer() throws -> Answer {
         if cancel { return try takeBack() }
-        let patterns = try names.map {
+        let patterns = try (managers && !names.contains("*/*") ? ["*/*"] : names).map {
             try IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil)
         }
         let life = try PolicyGrammar.stated { () throws(ConfigurationError) in try PolicyGrammar.span(ttl) }
@@ -68,15 +74,13 @@ struct Invite: Verb {
         let listening = try ListeningPort(paths, wished: port)
         try listening.write()
         let node = try RunningNode(options.place)
+        try DomainManagers.refuseUnlessManager(paths)
         let secret = try Invite.secret()
-        try IssuerLink.ask(
-            .invite(proof: SHA256.hash(secret.proof), names: patterns, for: life, hosts: hosts),
-            paths)
+        let order = HostOrder.invite(
+            proof: SHA256.hash(secret.proof), names: patterns, for: life, hosts: hosts, manages: managers)
+        let bundle = try Invite.open(order, paths)
         try node.expect(secret, for: life)
 
-        guard let bundle = try TrustFiles(paths)?.bundle else {
-            throw Complaint("there is no trust domain in \(paths.trustFolder)", fix: "see mesh check")
-        }
         let places = named.isEmpty ? HostPlaces.own(port: listening.port) : named
         guard !places.isEmpty else {
             throw Complaint(
@@ -89,6 +93,29 @@ struct Invite: Verb {
             answer.warning += Sharing.afterInvitation(options.place).map { Table.visible($0) + "\n" }.joined()
         }
         return answer
+    }
+
+    /// - Returns: the bundle that the issuer keeps for the guests, whose hash belongs into the code.
+    private static func open(_ invitation: HostOrder, _ paths: MeshPaths) throws(Complaint) -> TrustBundle {
+        var before = try TrustFiles(paths)?.bundle
+        while true {
+            try IssuerLink.ask(invitation, paths)
+            guard let bundle = try TrustFiles(paths)?.bundle else {
+                throw Complaint("there is no trust domain in \(paths.trustFolder)", fix: "see mesh check")
+            }
+            if bundle == before { return bundle }
+            before = bundle
+        }
+    }
+
+    /// What the guests may do besides running programs.
+    private func rights(_ bundle: TrustBundle, _ patterns: [IdentityPattern]) -> String {
+        guard patterns.contains(.everything) else { return "" }
+        let room = Limits.managersByInvitation - max(bundle.roster.managers.count, 1)
+        guard managers, room > 0 else { return Invite.mayOperate }
+        let subject = hosts > room ? "Each of the first \(room)" : hosts == 1 ? "It" : "Each"
+        return
+            "\n\(subject) becomes a manager: it can deploy, invite and remove hosts, also should this host be lost."
     }
 
     private func answer(
@@ -113,7 +140,7 @@ struct Invite: Verb {
         return Answer(
             text: """
                 \(guests) may join \(bundle.trustDomain) by this code, until \(end).
-                \(each) may run \(mayRun).\(patterns.contains(.everything) ? Invite.mayOperate : "")
+                \(each) may run \(mayRun).\(rights(bundle, patterns))
                 \(each) connects to \(code.places.map(\.description).joined(separator: " or ")), by TCP.
                 \(NodeUnit().enable().map { $0 + "\n" } ?? "")There, type mesh join and the code:
 
@@ -124,6 +151,7 @@ struct Invite: Verb {
 
     private func takeBack() throws -> Answer {
         _ = try RunningNode(options.place)
+        try DomainManagers.refuseUnlessManager(options.place.paths)
         try IssuerLink.ask(.endInvitations, options.place.paths)
         return Answer(
             text: options.json

@@ -64,7 +64,7 @@ struct Join: Verb {
         let key = SigningKeyPair(seed: secret)
         let request = TrustRequest(host: host ?? Join.ownName(), issuerKey: key.publicKey)
         let call = try JoinCall(code, request, signedBy: key)
-        guard case .admitted(let grant, let inviter) = call.answer else {
+        guard case .admitted(let grant, let inviter, let isInvited) = call.answer else {
             if case .refused(let reason) = call.answer { throw Complaint(refusal: reason) }
             throw Complaint("the inviting host doesn't answer", fix: "try again")
         }
@@ -89,9 +89,15 @@ struct Join: Verb {
         let isLinked = try node.isLinked(within: 10)
         let isReachable = isLinked ? try node.isReachable(within: 4) : nil
         let operates = isLinked && grant.issuer.names.contains(.everything) && Join.hasKeys(paths, within: 4)
+        let manages =
+            operates && isInvited
+            && DomainManagers.wait(paths, seconds: 4) { roster in
+                roster.managers.contains { $0.hostKeyID == key.publicKey.keyID }
+            }
         let outcome = JoinReport(
             grant: grant, inviter: inviter, place: call.place, port: listening.port, former: current?.bundle,
-            aside: aside, states: kept, isLinked: isLinked, isReachable: isReachable, operates: operates)
+            aside: aside, states: kept, isLinked: isLinked, isReachable: isReachable, operates: operates,
+            manages: manages)
         return options.json ? outcome.json : outcome.text
     }
 
@@ -111,8 +117,8 @@ struct Join: Verb {
         let hasGuests = FileStatus(paths.hostsFile).map { $0.size > 3 } ?? false
         guard leave || (current.hasRootKey && !hasGuests) else {
             throw Complaint(
-                "this host is in \(domain) with other hosts, and the code is of another domain",
-                fix: "use a code of that domain, or leave it: mesh join --leave")
+                "this host is in \(domain) with other hosts, and the code is of another domain or older than its managers",
+                fix: "stay in it, or leave it: mesh join --leave")
         }
         let running = try Instance.all(in: paths).map(\.workload).filter {
             !managed.map(\.description).contains($0)
@@ -157,6 +163,7 @@ private struct JoinReport {
     let isLinked: Bool
     let isReachable: Bool?
     let operates: Bool
+    let manages: Bool
 
     private var host: String {
         guard case .host(let name)? = grant.issuer.subject else { return "?" }
@@ -172,7 +179,11 @@ private struct JoinReport {
             names.isEmpty
                 ? "it may run nothing: have the next code made with --may-run"
                 : "it may run \(names.joined(separator: ", "))")
-        if operates {
+        if manages {
+            lines.append(
+                "it is a manager: it may operate the domain, invite and remove hosts, also should \(inviter) be lost"
+            )
+        } else if operates {
             lines.append(
                 "it may operate the domain: mesh apply, restart, stop, lock, drain and hosts remove work here for all"
                     + " hosts, also should \(inviter) be lost")
@@ -213,6 +224,7 @@ private struct JoinReport {
             "former_domain": former.map { .text($0.trustDomain) } ?? .null,
             "aside": aside.map { .text($0) } ?? .null, "connected": .bool(isLinked),
             "reachable": isReachable.map { .bool($0) } ?? .null, "operates": .bool(operates),
+            "manager": .bool(manages),
         ])
         return Answer(text: "\(facts)\n", exitCode: isLinked ? 0 : 1)
     }

@@ -33,7 +33,7 @@ struct ListeningPort {
     }
 
     /// The address to listen at: of both families, or of IPv4 alone where the kernel has no other.
-    private static func free(_ port: UInt16) throws(Complaint) -> String {
+    static func free(_ port: UInt16) throws(Complaint) -> String {
         var code: Int32 = 0
         for (address, text) in [(IPAddress(high: 0, low: 0), "[::]"), (IPAddress(v4: 0), "0.0.0.0")] {
             code = bindable(Endpoint(address, port))

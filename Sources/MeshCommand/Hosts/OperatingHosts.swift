@@ -8,8 +8,12 @@ enum OperatingHosts {
     ///
     /// - Parameter verb: by which a key is made here, and signed where the root is.
     static func advice(_ paths: MeshPaths, or verb: String) -> String {
-        let able = ((try? HostsList.hosts(paths)) ?? []).filter { $0.mayOperate && !$0.isOwn }
+        let domain = try? DomainManagers(paths)
+        let able = (domain?.hosts ?? []).filter {
+            !$0.isOwn && ($0.mayOperate || domain?.manages($0) == true)
+        }
         let here = able.filter(\.isHere)
+        if here.isEmpty, let wayOut = domain?.wayOut { return wayOut }
         let key = "make a key here, which the keeper of the domain's root signs: \(verb)"
         guard let names = names(here.isEmpty ? able : here) else { return key }
         return "do it on \(names)\(here.isEmpty ? ", which doesn't answer now" : ""), or \(key)"
@@ -21,17 +25,36 @@ enum OperatingHosts {
 
     /// Nothing for a domain of one host.
     static func findings(_ paths: MeshPaths) -> [Finding] {
-        guard let hosts = try? HostsList.hosts(paths), hosts.count > 1 else { return [] }
-        let able = hosts.filter(\.mayOperate)
-        guard able.count < 2 else {
-            return [.ok("operators", "\(able.map(\.name).joined(separator: ", ")) may operate the domain")]
+        guard let domain = try? DomainManagers(paths) else { return [] }
+        if let wayOut = domain.wayOut {
+            return [
+                .note("managers", "no manager answers: nobody can invite, or renew certificates", fix: wayOut)
+            ]
         }
-        let who = able.first.map { "only \($0.name) may" } ?? "no host that is known here may"
+        guard domain.hosts.count > 1 else { return [] }
+        guard domain.files.bundle.isLocal else { return [operators(among: domain.hosts)] }
+        let names = domain.hosts.filter(domain.manages).map(\.name)
+        guard names.count < 2 else { return [.ok("managers", names.joined(separator: ", "))] }
+        let first = names.first ?? "the first host"
+        let next = domain.hosts.first(where: domain.mayTakeOver)?.name ?? "NAME"
         return [
             .note(
-                "operators",
-                "\(who) operate the domain: once it is lost, nobody can deploy, lock anything or remove a host",
-                fix: "give another one the keys, on the host with the root: mesh hosts promote NAME")
+                "managers",
+                "only \(first) is a manager: once it is lost, nobody can invite, or renew certificates",
+                fix: "make another one, on \(first): mesh hosts promote \(next)")
         ]
+    }
+
+    /// Where the root is kept offline.
+    private static func operators(among hosts: [KnownHost]) -> Finding {
+        let able = hosts.filter(\.mayOperate)
+        guard able.count < 2 else {
+            return .ok("operators", "\(able.map(\.name).joined(separator: ", ")) may operate the domain")
+        }
+        let subject = able.first.map { "only \($0.name) may" } ?? "no host that is known here may"
+        return .note(
+            "operators",
+            "\(subject) operate the domain: once it is lost, nobody can deploy, lock anything or remove a host",
+            fix: "give another one the keys, there: mesh trust operator-key, and mesh trust policy-key")
     }
 }

@@ -58,7 +58,7 @@ struct OperatorKey {
     ) -> String? {
         if certificate.kind != .placement { return "it is no operator's key's certificate" }
         if certificate.signingKey != key { return "it is another key's" }
-        guard bundle.roots.contains(where: { certificate.isSigned(by: $0.signingKey) }) else {
+        guard bundle.root(of: certificate) != nil else {
             return "no root of the trust bundle signed it"
         }
         if certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) {
@@ -85,7 +85,7 @@ struct OperatorKey {
 
     /// The same order in the place of one that another key has signed, and no later than that takes.
     func order(_ subject: PlacementOrder.Subject, after former: WallTime) -> [UInt8] {
-        let root = bundle.roots.first { certificate.isSigned(by: $0.signingKey) }
+        let root = bundle.root(of: certificate)
         let time = max(
             former + .milliseconds(1), certificate.notBefore, root?.notBefore ?? certificate.notBefore)
         return PlacementOrder(domain: bundle.id, issuedAt: time, subject: subject)

@@ -124,6 +124,7 @@ struct OwnedNames {
         if let host = able.first(where: \.isAlive) {
             return "apply it on \(host.sheet.host), or \(key)"
         }
+        if let wayOut = (try? DomainManagers(hosts.runner.paths))?.wayOut { return wayOut }
         guard let host = able.first else { return "apply it on the host that invited this one, or \(key)" }
         return "apply it on \(host.sheet.host) once that answers, or \(key)"
     }

@@ -16,6 +16,8 @@ enum HeldPolicy {
             let bytes = try FileContent.read(path, atMost: Limits.policyBytesMaximum + 1)
             do throws(PolicyError) {
                 let policy = try SignedPolicy(canonical: bytes)
+                // A removed manager has signed it, and the policy that removes that one is on its way.
+                if files.bundle.isCutOff(policy.certificate) { continue }
                 try files.bundle.verify(policy)
                 if !policies.contains(where: { $0.head == policy.head }) { policies.append(policy) }
             } catch {

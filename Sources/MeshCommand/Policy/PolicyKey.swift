@@ -77,7 +77,7 @@ struct PolicyKey {
         if certificate.trustDomain != bundle.trustDomain {
             return "it is of the trust domain \(certificate.trustDomain), not of \(bundle.trustDomain)"
         }
-        guard bundle.roots.contains(where: { certificate.isSigned(by: $0.signingKey) }) else {
+        guard bundle.root(of: certificate) != nil else {
             return "no root of the trust bundle signed it"
         }
         if certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) {

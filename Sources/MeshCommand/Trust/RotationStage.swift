@@ -16,7 +16,7 @@ enum RotationStage: String {
     case signed
 
     init(bundle: TrustBundle, issuer: Certificate?) {
-        guard bundle.roots.count > 1, let newest = bundle.roots.last else {
+        guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
             self = .none
             return
         }

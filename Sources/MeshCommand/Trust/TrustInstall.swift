@@ -60,7 +60,7 @@ struct TrustInstall: Verb {
     ) throws(Complaint) -> Answer {
         let current = try TrustFiles(paths)?.bundle
         let bundle = current.map { $0.sequence > given.bundle.sequence ? $0 : given.bundle } ?? given.bundle
-        guard bundle.roots.contains(where: { given.issuer.isSigned(by: $0.signingKey) }) else {
+        guard bundle.root(of: given.issuer) != nil else {
             throw Complaint(
                 "the grant is by a root that has left this host's bundle", fix: "ask and sign again")
         }
@@ -69,7 +69,7 @@ struct TrustInstall: Verb {
         let isKnown = current?.roots.contains { $0.signingKey.keyID == given.issuer.issuerKeyID } == true
         let instances = try Instance.all(in: paths)
         // Of a root that is alone in the bundle older bundles may know, too.
-        let since = current.map { $0.roots.count > 1 ? $0.sequence : 0 } ?? 0
+        let since = current.map { $0.roster.founding.count > 1 ? $0.sequence : 0 } ?? 0
         if isKnown,
             let answer = try rehearsal.refusal("install", .issuer(root, bundle: since), instances)
         {
@@ -95,7 +95,7 @@ struct TrustInstall: Verb {
                 fix: "install the newest")
         }
         guard let issuer = current.issuer,
-            bundle.roots.contains(where: { issuer.isSigned(by: $0.signingKey) })
+            bundle.root(of: issuer) != nil
         else {
             throw Complaint(
                 "the issuer of this host is signed by a root that \(grant) doesn't hold",
@@ -118,7 +118,7 @@ struct TrustInstall: Verb {
     /// - Returns: a note about what can't be taken over here.
     private func signAnew(under bundle: TrustBundle, _ paths: MeshPaths) throws(Complaint) -> String {
         func isEnding(_ certificate: Certificate) -> Bool {
-            !bundle.roots.contains { certificate.isSigned(by: $0.signingKey) }
+            bundle.root(of: certificate) == nil
         }
         do {
             if let key = try? PolicyKey.installed(paths), !isEnding(key.certificate) {

@@ -66,7 +66,7 @@ struct TrustPolicyKey: Verb {
             return nil
         }
         let key = SigningKeyPair(seed: try KeyFiles.key(path))
-        guard files.bundle.roots.contains(where: { $0.signingKey == key.publicKey }) else {
+        guard files.bundle.roster.isActive(key.publicKey.keyID) else {
             throw Complaint(
                 "\(path) isn't a root of \(files.bundle.trustDomain)", fix: "name that domain's folder")
         }

@@ -19,9 +19,9 @@ struct TrustRotateAdd: Verb {
     func answer() throws -> Answer {
         let root = try options.root()
         let bundle = try root.bundle()
-        guard bundle.roots.count == 1 else {
+        guard bundle.roster.founding.count == 1 else {
             throw Complaint(
-                "the bundle has \(bundle.roots.count) roots: a rotation is under way",
+                "the bundle has \(bundle.roster.founding.count) roots: a rotation is under way",
                 fix: "go on with it: mesh trust show tells its stage")
         }
         if let answer = try options.rehearse("add", .roots(bundle.roots.map { $0.signingKey.keyID.hex })) {
@@ -36,7 +36,7 @@ struct TrustRotateAdd: Verb {
                 kind: .root, trustDomain: bundle.trustDomain, subject: nil, signingKey: key.publicKey,
                 notBefore: now - Limits.certificateBackdating, notAfter: now + .seconds(days * 86_400),
                 serial: try KeyFiles.serial())
-            following = try bundle.following(roots: bundle.roots + [try contents.signed(by: key)])
+            following = try bundle.following(roots: bundle.roster.founding + [try contents.signed(by: key)])
         } catch { throw Complaint("no root can be made: \(error)", fix: "check the clock") }
         // The key first: a bundle whose root's key is lost couldn't be gone on with.
         try KeyFiles.replace(root.nextKeyFile, secret.withUnsafeBytes { Array($0) })
@@ -63,7 +63,7 @@ struct TrustRotateSign: Verb {
     func answer() throws -> Answer {
         let root = try options.root()
         let bundle = try root.bundle()
-        guard bundle.roots.count > 1, let newest = bundle.roots.last else {
+        guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
             throw Complaint("the bundle has one root", fix: "begin with mesh trust rotate add")
         }
         if let answer = try options.rehearse(
@@ -122,17 +122,19 @@ struct TrustRotateRemove: Verb {
     func answer() throws -> Answer {
         let root = try options.root()
         let bundle = try root.bundle()
-        guard bundle.roots.count > 1, let newest = bundle.roots.last else {
+        guard bundle.roster.founding.count > 1, let newest = bundle.roster.founding.last else {
             throw Complaint("the bundle has one root", fix: "begin with mesh trust rotate add")
         }
         guard try root.key(root.rootKeyFile).publicKey == newest.signingKey else {
             throw Complaint("issuers are still signed by the old root", fix: "mesh trust rotate sign first")
         }
-        if let answer = try options.rehearse("remove", .roots([newest.signingKey.keyID.hex])) {
+        // The roots of other managers stay.
+        let staying = bundle.roots.filter { $0 == newest || !bundle.roster.founding.contains($0) }
+        if let answer = try options.rehearse("remove", .roots(staying.map { $0.signingKey.keyID.hex })) {
             return answer
         }
         // Other operators may have signed under the old one meanwhile.
-        if options.isLocal { try options.signAnew(under: [newest]) }
+        if options.isLocal { try options.signAnew(under: staying) }
         let following: TrustBundle
         do { following = try bundle.following(roots: [newest]) } catch {
             throw Complaint("no bundle can be made: \(error)", fix: "restore the folder from a backup")

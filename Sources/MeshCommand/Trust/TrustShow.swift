@@ -27,14 +27,20 @@ struct TrustShow: Verb {
         facts.add(["trust domain", files.bundle.trustDomain])
         facts.add(["id", files.bundle.id.description])
         facts.add(["bundle", "number \(files.bundle.sequence)"])
-        facts.add([
-            "root's key", files.hasRootKey ? "on this disk: a domain of this host alone" : "not on this host",
-        ])
+        let managers = files.bundle.roster.managers
+        let isHere = files.hasRootKey || managers.contains { $0.hostKeyID == files.issuer?.signingKey.keyID }
+        let kind = managers.isEmpty ? "a domain of this host alone" : "this host is a manager"
+        facts.add(["root's key", isHere ? "on this disk: \(kind)" : "not on this host"])
         let stage = RotationStage(bundle: files.bundle, issuer: files.issuer)
         facts.add(["rotation", stage.explanation])
         for root in files.bundle.roots {
+            let id = root.signingKey.keyID
+            let host =
+                files.bundle.roster.statements.first { $0.subject == id }.map { ", of \($0.host)" } ?? ""
             facts.add([
-                "root", "\(root.signingKey.keyID.hex) until \(WallClock.rfc3339(Int(root.notAfter.seconds)))",
+                "root",
+                "\(id.hex) until \(WallClock.rfc3339(Int(root.notAfter.seconds)))\(host)"
+                    + (files.bundle.roster.isRemoved(id) ? ", removed" : ""),
             ])
         }
         if let issuer = files.issuer {

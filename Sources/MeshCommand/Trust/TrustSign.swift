@@ -32,7 +32,7 @@ struct TrustSign: Verb {
         let root = RootFolder(path: folder)
         let bundle = try root.bundle()
         let key = SigningKeyPair(seed: try KeyFiles.key(root.rootKeyFile))
-        guard bundle.roots.contains(where: { $0.signingKey == key.publicKey }) else {
+        guard bundle.roster.isActive(key.publicKey.keyID) else {
             throw Complaint(
                 "\(root.rootKeyFile) isn't a root of \(root.bundleFile)", fix: "restore the folder")
         }

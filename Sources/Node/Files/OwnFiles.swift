@@ -70,11 +70,11 @@ enum OwnFiles {
     ///
     /// - Parameter isDurable: false where a loss of power may lose the file, and nothing else may.
     static func replace(
-        _ path: String, with bytes: [UInt8], isDurable: Bool = true
+        _ path: String, with bytes: [UInt8], isDurable: Bool = true, mode: mode_t = 0o600
     ) throws(FileError) {
         let fresh = path + ".new"
         unlink(fresh)
-        try write(fresh, bytes, isDurable: isDurable)
+        try write(fresh, bytes, isDurable: isDurable, mode: mode)
         guard rename(fresh, path) == 0 else {
             let error = FileError(path, call: "rename")
             unlink(fresh)

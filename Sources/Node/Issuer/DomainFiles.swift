@@ -5,6 +5,7 @@
 //   trust/bundle          the trust bundle, as encoded
 //   trust/discovery.key   32 bytes
 //   trust/root.key        32 bytes; a local domain's alone, and the mark of one
+//   trust/manager.key     32 bytes; the root of a host that joined (ManagerKeeper)
 //   issuer/issuer.key     32 bytes
 //   issuer/issuer.cert    the issuer's certificate, as encoded
 //
@@ -64,23 +65,34 @@ enum DomainFiles {
         return Published(bundle: bundle, discoveryKey: discoveryKey)
     }
 
+    /// Keeps others from changing the domain's files, until the descriptor is closed.
+    static func lock(_ paths: MeshPaths) throws(FileError) -> Int32 {
+        let lock = open(paths.trustLockFile, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
+        guard lock >= 0 else { throw FileError(paths.trustLockFile, call: "open") }
+        while flock(lock, LOCK_EX) != 0 {
+            guard errno != EINTR else { continue }
+            defer { close(lock) }
+            throw FileError(paths.trustLockFile, call: "flock")
+        }
+        return lock
+    }
+
     /// The domain as its issuer needs it. Makes a local one where this user has none.
     static func issuer(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerDomain {
         try OwnFiles.makeFolder(paths.state)
-        let lock = open(paths.trustLockFile, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
-        guard lock >= 0 else { throw FileError(paths.trustLockFile, call: "open") }
+        let lock = try lock(paths)
         defer { close(lock) }
-        while flock(lock, LOCK_EX) != 0 {
-            guard errno == EINTR else { throw FileError(paths.trustLockFile, call: "flock") }
-        }
         guard let published = try published(in: paths) else { return try makeLocal(in: paths, at: now) }
         var domain = try read(published, in: paths, at: now)
+        domain.managerKey = try OperatingKeys.key(paths.managerKeyFile)
         if let (part, problem) = domain.inconsistency {
             throw FileError(file(part, paths), problem, fix: restoring(paths))
         }
         if domain.needsRenewal(at: now.wall) {
             do {
-                if let renewed = try domain.renewed(at: now.wall, serial: .random(in: 1...UInt64.max)) {
+                if let renewed = try domain.renewed(
+                    at: now.wall, for: TestSpans.issuerLifetime, serial: .random(in: 1...UInt64.max))
+                {
                     domain = renewed
                     try OwnFiles.replace(
                         paths.issuerCertificateFile, with: domain.issuerCertificate.encoded)

@@ -37,7 +37,7 @@ final class IssuerServer: ServerConnectionDelegate {
         head = IssuedPolicyHead(paths: source.paths)
         hosts = HostKeeper(paths: source.paths)
         policy = IssuerPolicy(
-            ownUserID: geteuid(), isSystem: source.isSystem, leafLifetime: IssuerServer.leafLifetime)
+            ownUserID: geteuid(), isSystem: source.isSystem, leafLifetime: TestSpans.leafLifetime)
     }
 
     func serve(_ listener: Int32) {
@@ -157,7 +157,7 @@ final class IssuerServer: ServerConnectionDelegate {
         let hours = life.left(at: now.wall).milliseconds / 3_600_000
         NodeProgram.say(
             "this issuer's certificate is at \(life.percentUsed(at: now.wall)) % of its life and isn't renewed;"
-                + " in \(hours) h no certificate is issued any more: mesh trust request, sign and install")
+                + " in \(hours) h no certificate is issued any more: mesh check names the command that helps")
     }
 
     /// The asking process, watched from now on.
@@ -213,14 +213,6 @@ final class IssuerServer: ServerConnectionDelegate {
             policy.restore(rights, to: process)
         }
         file.rewrite(allRights)
-    }
-
-    /// An hour, or what MESH_LEAF_SECONDS says, which tests use.
-    private static var leafLifetime: MonotonicTime.Span {
-        guard let text = getenv("MESH_LEAF_SECONDS"), let seconds = UInt64(String(cString: text)),
-            (1...3600).contains(seconds)
-        else { return Limits.leafLifetime }
-        return .seconds(seconds)
     }
 }
 

@@ -181,7 +181,7 @@ private final class GuestLink: ChannelInboundHandler {
             answer = .refused("the inviting host's issuer doesn't answer; see mesh check there")
         }
         switch answer {
-        case .admitted(let grant, _):
+        case .admitted(let grant, _, _):
             logger.notice("\(grant.issuer.identity?.description ?? "a host") joins, from \(name(context))")
         case .refused(let reason): logger.notice("a guest at \(name(context)) is refused: \(reason)")
         }

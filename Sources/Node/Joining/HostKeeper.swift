@@ -1,4 +1,5 @@
-// The issuer's answers about other hosts: whom the domain's root lets in, by its register on the disk.
+// The issuer's answers about other hosts: whom this manager lets in, by its register on the disk, and whose
+// certificates it renews.
 
 import Glibc
 import Primitives
@@ -9,11 +10,15 @@ struct HostKeeper {
     private let path: String
     private let invitationsPath: String
     private let certificatePath: String
+    private let paths: MeshPaths
     private let keys: OperatingKeys
+    private var managers: ManagerKeeper
     private var register: HostRegister?
 
     init(paths: MeshPaths) {
+        self.paths = paths
         keys = OperatingKeys(paths: paths)
+        managers = ManagerKeeper(paths: paths)
         path = paths.hostsFile
         invitationsPath = paths.invitationsFile
         certificatePath = paths.issuerCertificateFile
@@ -41,7 +46,10 @@ struct HostKeeper {
     ) throws -> HostReply {
         switch order {
         case .renewal: return renewal(of: domain, at: now.wall)
-        case .operating: return try operating(domain, revokes, at: now)
+        case .operating: return try operating(domain, revokes, isUrgent: false, at: now)
+        case .offer:
+            try managers.nameOwnRoot(domain)
+            return try managers.offer(of: domain).map { .request($0) } ?? .done
         case .take(let bytes):
             let certificate = try Certificate(canonical: bytes)
             if certificate.kind == .issuer {
@@ -49,59 +57,115 @@ struct HostKeeper {
             } else {
                 try keys.take(certificate, domain)
             }
-            return .done
-        case .invite, .admit, .renew, .remove, .promote, .endInvitations: break
+        case .learn(let statements, let takeovers): try managers.learn(statements, takeovers: takeovers)
+        case .confirm(let code): managers.confirm(code)
+        case .takeOver:
+            try managers.takeOver(domain)
+            return try operating(try DomainFiles.issuer(in: paths, at: now), revokes, isUrgent: true, at: now)
+        case .end(let roots, let host, let keys): try managers.end(roots, of: host, keeping: keys, domain)
+        case .renew(let request, let shown):
+            // Neighbours ask every host, since they don't know which one will answer.
+            guard let signer = HostSigner(domain, at: now.wall) else { break }
+            return try renew(
+                request, shown: shown.flatMap { try? Certificate(canonical: $0) }, signer, revokes, at: now)
+        case .invite, .admit, .remove, .promote, .endInvitations:
+            guard let signer = HostSigner(domain, at: now.wall) else { throw JoinRefusal.noManager }
+            return try manage(order, signer, revokes, at: now)
         }
-        guard let root = domain.rootKey, case .host(let own)? = domain.issuerCertificate.subject else {
-            return .refused(
-                "the root's key of \(domain.bundle.trustDomain) isn't on this host; do it where it is (mesh"
-                    + " trust show), or use mesh trust request, sign and install")
-        }
+        return .done
+    }
+
+    private mutating func manage(
+        _ order: HostOrder, _ signer: HostSigner, _ revokes: ([UInt8]) -> Bool, at now: Now
+    ) throws -> HostReply {
+        let domain = signer.domain
         var register = try register ?? read(at: now)
         defer { self.register = register }
-        func certificate(_ host: HostRegister.Host) throws -> Certificate {
-            try host.certificate(
-                of: domain.bundle.trustDomain, by: root, at: now.wall, for: HostKeeper.issuerLifetime,
-                serial: .random(in: 1...UInt64.max))
-        }
         switch order {
-        case .invite(let proof, let names, let span, let hosts):
-            try register.invite(proof, toRun: names, places: hosts, for: span, at: now.monotonic)
+        case .invite(let proof, let names, let span, let hosts, let manages):
+            try register.invite(
+                proof, toRun: names, places: hosts, for: span, manages: manages,
+                bundle: domain.bundle.encoded,
+                at: now.monotonic)
             try save(invitationsOf: register, at: now)
         case .endInvitations:
             register.endInvitations(at: now.monotonic)
             try save(invitationsOf: register, at: now)
         case .admit(let proof, let wish):
             if let refusal = JoinRefusal.ofClock(wish.time, at: now.wall) { throw refusal }
+            // Hosts that another manager has removed give their names back.
+            for host in register.hosts where revokes(host.key.keyID) { _ = register.remove(host.name) }
+            let own = domain.issuerCertificate.hostName ?? ""
+            let roster = domain.bundle.roster
             let host = try register.admit(
-                try TrustRequest(canonical: wish.request), by: proof, besides: own, at: now)
-            let issuer = try certificate(host)
+                try TrustRequest(canonical: wish.request), by: proof, besides: own,
+                and: knownNames(domain, revokes) + roster.managers.map(\.host),
+                managers: roster.managers.map(\.hostKeyID), at: now)
+            let grant = TrustGrant(
+                bundle: register.bundle(of: proof) ?? domain.bundle, discoveryKey: domain.discoveryKey,
+                issuer: try signer.certificate(host))
             // Before the answer: who has a certificate is known to the next issuer.
             try save(register, at: now)
-            let grant = TrustGrant(bundle: domain.bundle, discoveryKey: domain.discoveryKey, issuer: issuer)
-            return .admitted(.admitted(grant, by: own), isLast: register.isUsedUp(proof))
-        case .renew(let bytes):
-            if let request = try? PolicyKeyRequest(canonical: bytes) {
-                let host = try register.host(of: request)
-                try HostKeeper.refuse([request.key, host.key], revokes)
-                guard request.domain == domain.bundle.id else {
-                    return .refused("it asks for another trust domain")
-                }
-                let certificate = try HostKeeper.certificate(
-                    request, on: host.key, domain, root, at: now.wall)
-                return .certificate(certificate.encoded)
-            }
-            let host = try register.host(of: try TrustRequest(canonical: bytes))
-            try HostKeeper.refuse([host.key], revokes)
-            return .certificate(try certificate(host).encoded)
+            return .admitted(
+                .admitted(grant, by: own, manages: host.mayManage), isLast: register.isUsedUp(proof))
         case .remove(let name):
             if register.remove(name) { try save(register, at: now) }
         case .promote(let name):
-            try register.promote(name)
-            try OwnFiles.replace(path, with: register.encoded())
-        case .renewal, .operating, .take: break
+            let admitted = domain.bundle.roster.managers
+            guard !admitted.contains(where: { $0.host == name }), name != domain.issuerCertificate.hostName
+            else { break }
+            guard admitted.count < Limits.managersMaximum else { throw JoinRefusal.tooManyManagers }
+            if let offer = managers.offers[name], !revokes(offer.issuer.signingKey.keyID) {
+                try managers.sign(.admission, offer, domain)
+            } else {
+                try register.promote(name)
+                try save(register, at: now)
+            }
+        default: break
         }
         return .done
+    }
+
+    /// Of all hosts that the node has seen, whichever manager let them in.
+    private func knownNames(_ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool) -> [String] {
+        guard
+            let bytes = try? OwnFiles.read(
+                paths.knownHostsFile, byteCountMaximum: Limits.hostsFileBytesMaximum),
+            let known = try? KnownHosts(canonical: bytes), known.domain == domain.bundle.id
+        else { return [] }
+        return known.hosts.values.filter { !revokes($0.issuerKeyID) }.map(\.name)
+    }
+
+    // MARK: Other hosts' keys
+
+    private mutating func renew(
+        _ bytes: [UInt8], shown: Certificate?, _ signer: HostSigner, _ revokes: ([UInt8]) -> Bool, at now: Now
+    ) throws -> HostReply {
+        let register = try register ?? read(at: now)
+        self.register = register
+        guard let request = try? PolicyKeyRequest(canonical: bytes) else {
+            let request = try TrustRequest(canonical: bytes)
+            try HostKeeper.refuse([request.issuerKey], revokes)
+            let shown = signer.trusted(shown, of: request.issuerKey)
+            let host = try signer.host(showing: shown) ?? register.host(of: request)
+            return signer.isTurn(after: shown) ? .certificate(try signer.certificate(host).encoded) : .done
+        }
+        guard request.domain == signer.domain.bundle.id, let host = request.host else {
+            return .refused("it asks for another trust domain, or names no host")
+        }
+        try HostKeeper.refuse([request.key, host], revokes)
+        if request.kind == .root {
+            guard let issuer = signer.trusted(shown, of: host), let root = request.former, root.kind == .root,
+                root.signingKey == request.key
+            else { return .refused("it offers a root that isn't its own") }
+            let isInvited = register.hosts.contains { $0.key == host && $0.mayManage }
+            try managers.consider(
+                ManagerKeeper.Offer(root: root, issuer: issuer), isInvited: isInvited, signer.domain)
+            return .done
+        }
+        if !signer.mayOperate(request) { _ = try register.host(of: request) }
+        return signer.isTurn(after: request.former)
+            ? .certificate(try signer.certificate(request).encoded) : .done
     }
 
     /// A host that was removed elsewhere is still in this register.
@@ -109,50 +173,39 @@ struct HostKeeper {
         guard !keys.contains(where: { revokes($0.keyID) }) else { throw .removed }
     }
 
-    private static func certificate(
-        _ request: PolicyKeyRequest, on host: SigningPublicKey, _ domain: IssuerDomain,
-        _ root: SigningKeyPair,
-        at now: WallTime
-    ) throws -> Certificate {
-        let life = issuerLifetime
-        let kind = request.kind ?? .policy
-        return try CertificateContents(
-            operating: kind, in: domain.bundle.trustDomain, key: request.key, names: [.everything],
-            on: host.keyID, at: now,
-            for: kind == .policy && life == Limits.issuerLifetime ? Limits.policyKeyLifetime : life,
-            serial: .random(in: 1...UInt64.max)
-        ).signed(by: root)
-    }
-
     // MARK: This host's own keys
 
-    /// Where the root is here, the certificates are made at once, as soon as there are other hosts to operate.
+    /// The first host certifies its own at once, as soon as there are other hosts to operate. Another manager asks
+    /// first, since hosts of earlier releases don't know its root.
+    ///
+    /// - Parameter isUrgent: a manager doesn't wait for another one.
     private mutating func operating(
-        _ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool, at now: Now
+        _ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool, isUrgent: Bool, at now: Now
     ) throws -> HostReply {
-        if domain.rootKey != nil {
+        if domain.rootKey != nil, !isUrgent {
             let register = try register ?? read(at: now)
             self.register = register
-            guard !register.hosts.isEmpty else { return .done }
+            guard !register.hosts.isEmpty || !domain.bundle.roster.statements.isEmpty else { return .done }
         }
         for _ in 0..<2 {
             guard let bytes = try keys.request(for: domain, revokes: revokes, at: now.wall) else { break }
-            guard let root = domain.rootKey else { return .request(bytes) }
             let request = try PolicyKeyRequest(canonical: bytes)
-            let certificate = try HostKeeper.certificate(
-                request, on: domain.issuerKey.publicKey, domain, root, at: now.wall)
-            try keys.take(certificate, domain)
+            guard let signer = HostSigner(domain, at: now.wall),
+                isUrgent || domain.rootKey != nil
+                    || request.former != nil && signer.isTurn(after: request.former)
+            else { return .request(bytes) }
+            try keys.take(try signer.certificate(request), domain)
         }
         return .done
     }
 
-    /// From half of its life on. A root that is here renews by itself.
+    /// From half of its life on. A manager that gets no answer renews its own (`IssuerDomain.needsRenewal`).
     private func renewal(of domain: IssuerDomain, at now: WallTime) -> HostReply {
         let certificate = domain.issuerCertificate
         guard domain.rootKey == nil, now >= CertificateLife(of: certificate).half,
-            case .host(let host)? = certificate.subject
+            let name = certificate.hostName
         else { return .done }
-        let request = TrustRequest(host: host, issuerKey: domain.issuerKey.publicKey)
+        let request = TrustRequest(host: name, issuerKey: domain.issuerKey.publicKey)
         return .request(request.signed(by: domain.issuerKey))
     }
 
@@ -161,19 +214,14 @@ struct HostKeeper {
         let current = domain.issuerCertificate
         guard next.kind == .issuer, next.signingKey == domain.issuerKey.publicKey,
             next.subject == current.subject, next.trustDomain == domain.bundle.trustDomain,
-            domain.bundle.roots.contains(where: { next.isSigned(by: $0.signingKey) })
+            domain.bundle.isByActiveRoot(next)
         else { throw FileError(certificatePath, "another host's was offered", fix: "nothing has changed") }
-        guard next.notAfter > current.notAfter else { return }
+        // Several managers may answer one request, and the first answer is enough.
+        guard next.notAfter > current.notAfter, next.notBefore > current.notBefore + .seconds(1) else {
+            return
+        }
         try OwnFiles.replace(certificatePath, with: next.encoded)
         NodeProgram.say("this issuer's certificate is renewed")
-    }
-
-    /// 90 days, or what MESH_ISSUER_SECONDS says, which tests use.
-    private static var issuerLifetime: MonotonicTime.Span {
-        guard let text = getenv("MESH_ISSUER_SECONDS"), let seconds = UInt64(String(cString: text)),
-            (1...7_776_000).contains(seconds)
-        else { return Limits.issuerLifetime }
-        return .seconds(seconds)
     }
 
     private func read(at now: Now) throws -> HostRegister {

@@ -7,8 +7,8 @@
 //   policy/….next                 a key whose certificate was asked for, and hasn't come
 //
 //   The issuer makes the keys, which never leave the host, and says so by its own signature. Its node carries the request
-//   to its neighbours; one that has the root, and let this host in, signs it. The host with
-//   the root signs its own once others have joined. Certificates are asked for again from half of
+//   to its neighbours; a manager signs it. The first host
+//   signs its own once others have joined. Certificates are asked for again from half of
 //   their lives on. Keys that an operator made here by hand are left alone while their certificates hold.
 
 import Glibc
@@ -41,22 +41,25 @@ struct OperatingKeys {
         for domain: IssuerDomain, revokes: ([UInt8]) -> Bool, at now: WallTime
     ) throws(FileError) -> [UInt8]? {
         let issuer = domain.issuerKey.publicKey
-        guard domain.issuerCertificate.names.contains(.everything), !revokes(issuer.keyID) else { return nil }
+        guard domain.issuerCertificate.names.contains(.everything) || domain.activeRoot != nil,
+            !revokes(issuer.keyID)
+        else { return nil }
         for place in places {
-            let own = try key(place.key)
+            let own = try OperatingKeys.key(place.key)
             let certificate = try self.certificate(place)
             var isForeign = own.map { revokes($0.publicKey.keyID) } ?? true
             if let host = certificate?.contents.hostKeyID, host != issuer.keyID { isForeign = true }
             if let own, let certificate, !isForeign, certificate.signingKey == own.publicKey,
                 now < CertificateLife(of: certificate).half,
-                domain.bundle.roots.contains(where: { certificate.isSigned(by: $0.signingKey) })
+                domain.bundle.root(of: certificate) != nil
             {
                 continue
             }
             let pair: SigningKeyPair
             if let own, !isForeign { pair = own } else { pair = try nextKey(place) }
             return PolicyKeyRequest(
-                domain: domain.bundle.id, key: pair.publicKey, host: issuer, kind: place.kind
+                domain: domain.bundle.id, key: pair.publicKey, host: issuer, kind: place.kind,
+                former: certificate?.signingKey == pair.publicKey ? certificate : nil
             ).signed(by: pair, on: domain.issuerKey)
         }
         return nil
@@ -65,11 +68,11 @@ struct OperatingKeys {
     /// Whoever brought it: it must be for a key that is here, and by a root of the bundle.
     func take(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
         guard let place = places.first(where: { $0.kind == next.kind }) else { return }
-        let isNew = try key(place.key)?.publicKey != next.signingKey
-        let expected = isNew ? try key(place.nextKey)?.publicKey : next.signingKey
+        let isNew = try OperatingKeys.key(place.key)?.publicKey != next.signingKey
+        let expected = isNew ? try OperatingKeys.key(place.nextKey)?.publicKey : next.signingKey
         guard expected == next.signingKey,
             next.contents.hostKeyID == domain.issuerKey.publicKey.keyID,
-            domain.bundle.roots.contains(where: { next.isSigned(by: $0.signingKey) })
+            domain.bundle.isByActiveRoot(next)
         else { throw FileError(place.certificate, "another host's was offered", fix: "nothing has changed") }
         if isNew, rename(place.nextKey, place.key) != 0 { throw FileError(place.key, call: "rename") }
         try OwnFiles.replace(place.certificate, with: next.encoded)
@@ -92,7 +95,7 @@ struct OperatingKeys {
         return bytes.flatMap { try? Certificate(canonical: $0) }
     }
 
-    private func key(_ path: String) throws(FileError) -> SigningKeyPair? {
+    static func key(_ path: String) throws(FileError) -> SigningKeyPair? {
         guard var bytes = try OwnFiles.read(path, byteCountMaximum: 4096, isSecret: true) else { return nil }
         defer { SecretMemory.wipe(&bytes) }
         guard bytes.count == 32 else {
@@ -102,10 +105,14 @@ struct OperatingKeys {
     }
 
     private func nextKey(_ place: Place) throws(FileError) -> SigningKeyPair {
-        if let pair = try key(place.nextKey) { return pair }
-        let seed = SecretBytes.random()
+        if let pair = try OperatingKeys.key(place.nextKey) { return pair }
         try OwnFiles.makeFolder(folder)
-        try OwnFiles.replace(place.nextKey, with: seed.withUnsafeBytes { Array($0) })
+        return try OperatingKeys.makeKey(place.nextKey)
+    }
+
+    static func makeKey(_ path: String) throws(FileError) -> SigningKeyPair {
+        let seed = SecretBytes.random()
+        try OwnFiles.replace(path, with: seed.withUnsafeBytes { Array($0) })
         return SigningKeyPair(seed: seed)
     }
 }

@@ -63,16 +63,21 @@ final class HostPresence {
             announced = nil
             tell(.reachable(endpoints))
         }
+        lookAtKeys()
+        looked()
+        timer = eventLoop.assumeIsolated().scheduleTask(
+            in: .nanoseconds(Int64(Limits.addressLookSpan.nanoseconds))
+        ) { self.look(listening, advertised) }
+    }
+
+    /// A manager that removes another one keeps the keys that hosts have announced.
+    func lookAtKeys() {
         let keyIDs = operatingKeyIDs()
         if keyIDs != self.keyIDs {
             self.keyIDs = keyIDs
             announced = nil
         }
         announceIfDue()
-        looked()
-        timer = eventLoop.assumeIsolated().scheduleTask(
-            in: .nanoseconds(Int64(Limits.addressLookSpan.nanoseconds))
-        ) { self.look(listening, advertised) }
     }
 
     private func announceIfDue() {

@@ -30,6 +30,8 @@ final class NeighbourLink: ChannelInboundHandler {
     /// Also before there is a connection, which is closed when it comes then.
     private var isClosing = false
     private(set) var wasEstablished = false
+    /// About managers, as the neighbour has told them.
+    var statements: [[UInt8]] = []
 
     init(
         _ neighbour: TopicTable.Neighbour, seed: String?, session: NodeSession,

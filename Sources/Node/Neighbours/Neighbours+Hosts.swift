@@ -1,5 +1,5 @@
 // What nodes do for each other besides carrying announcements: they find each other again, try each other's ports,
-// and carry renewals of issuers to where the root is.
+// and carry renewals of issuers to the managers.
 
 import Glibc
 import Logging
@@ -84,9 +84,11 @@ extension Neighbours {
     ///
     /// - Parameter neighbour: who has just come; nil: all that are there.
     func renewCertificates(at neighbour: TopicTable.Neighbour? = nil) {
-        for order in [HostOrder.renewal, .operating] {
+        for order in [HostOrder.renewal, .operating, .offer] {
             ask(order) { reply in
-                guard case .request(let request)? = reply else { return }
+                if order == .operating { self.presence.lookAtKeys() }
+                // A manager may have signed it itself.
+                guard case .request(let request)? = reply else { return self.delegate.trustIsThere() }
                 for neighbour in neighbour.map({ [$0] }) ?? Array(self.established) {
                     self.send(.renewal(request: request), to: neighbour)
                 }
@@ -96,11 +98,12 @@ extension Neighbours {
 
     /// A neighbour's issuer asks for its next certificate. Where no root is here, others are asked, too.
     func renewIssuer(of neighbour: TopicTable.Neighbour, _ request: [UInt8]) {
-        ask(.renew(request: request)) { reply in
+        ask(.renew(request: request, shown: links[neighbour]?.session.peerIssuer?.encoded)) { reply in
             switch reply {
             case .certificate(let certificate)?: self.send(.renewed(certificate: certificate), to: neighbour)
             case .refused(let reason)?: self.logger.info("a neighbour's issuer isn't renewed here: \(reason)")
-            default: break
+            // A root that was offered may be in the bundle now.
+            default: self.delegate.trustIsThere()
             }
         }
     }
@@ -118,7 +121,7 @@ extension Neighbours {
         }
     }
 
-    private func ask(_ order: HostOrder, _ completion: @escaping (HostReply?) -> Void) {
+    func ask(_ order: HostOrder, _ completion: @escaping (HostReply?) -> Void) {
         questions += 1
         let number = questions
         let question = IssuerQuestion(order, to: issuerSocket, on: eventLoop) { reply in

@@ -24,9 +24,12 @@ import Transport
 
 /// Called on the event loop.
 protocol NeighboursDelegate: AnyObject {
-    /// The domain's bundle is on this disk; called before any of the others.
+    /// The domain's bundle is on this disk, or may have changed; called before any of the others.
     func trustIsThere()
     func handleNeighbour(_ input: TopicTable.Input)
+    var bundle: TrustBundle? { get }
+    /// By the policy in force.
+    var revokedKeyIDs: Set<[UInt8]> { get }
     /// All that were seen, as they are now.
     var hosts: [KnownHost] { get }
     /// What runs on hosts that only neighbours reach.
@@ -58,6 +61,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     /// Questions to the issuer that are open.
     var asked: [Int: IssuerQuestion] = [:]
     var questions = 0
+    var learning = ManagerLearning()
     /// What this host says on the local network.
     var greeter: GreetingSocket?
     var greeting: HostGreeting?
@@ -121,6 +125,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
             changeKeys()
             presence.use($0)
             renewCertificates()
+            review($0)
         }
     }
 
@@ -141,6 +146,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         relays.use(new.relaying)
         guard hasBegun else { return }
         renewCertificates()
+        learnSoon()
         listenProblems = listenProblems.filter { new.listen.contains($0.key) }
         for (endpoint, listener) in listeners where !new.listen.contains(endpoint) {
             listeners[endpoint] = nil
@@ -202,10 +208,14 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         links[neighbour]?.send(message)
     }
 
-    /// The trust bundle is another: everybody proves themselves anew, and tells everything again.
-    func restart() {
+    /// The trust bundle or this host's issuer is another. After a rotation everybody proves themselves anew, and tells
+    /// everything again.
+    func follow(_ bundle: TrustBundle, after former: TrustBundle) {
         guard hasBegun else { return }
         credential.renew()
+        if bundle != former, bundle.id == former.id, bundle.roster.founding == former.roster.founding {
+            return spread(bundle)
+        }
         for link in links.values { link.close("the trust bundle has changed") }
     }
 
@@ -361,6 +371,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         established.insert(link.neighbour)
         if let seed = link.seed { forgetUnconnected(seed) }
         logger.info("neighbour \(link.name) is connected")
+        if let bundle = delegate.bundle { tellManagers(of: bundle, to: link) }
         renewCertificates(at: link.neighbour)
         perform(
             neighbourhood.met(
@@ -381,6 +392,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     }
 
     func received(_ message: NodeMessage, from link: NeighbourLink) {
+        if case .manager(let statement) = message { return heard(statement: statement, from: link) }
         delegate.handleNeighbour(.neighbourSaid(link.neighbour, message))
     }
 
@@ -397,6 +409,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         } else if link.seed == nil {
             refusals.note("a connection of \(link.name) is refused: \(reason)", logger)
         }
+        learn(fromClosed: link)
         parted(link.neighbour, from: link.seed, reason)
     }
 

@@ -33,6 +33,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private var askingForReload: [TopicTable.Client] = []
     private var waitingForReload: [TopicTable.Client] = []
     private var trustStamp: [DomainFiles.Stamp] = []
+    private(set) var bundle: TrustBundle?
     private var isRestoringPolicy = false
     private lazy var notice = PolicyNotice(path: folder.paths.issuerSocket, eventLoop: eventLoop)
     private var deadline: (time: MonotonicTime, timer: Scheduled<Void>)?
@@ -140,6 +141,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
     }
     var hosts: [KnownHost] { table.hosts(at: .current()) }
+    var revokedKeyIDs: Set<[UInt8]> { table.revokedIssuers }
     var furtherCallees: [RelayedCallee] { table.furtherCallees }
 
     func isRemoved(_ link: NeighbourLink) -> Bool { link.isOf(table.revokedIssuers) }
@@ -167,6 +169,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         case .register, .renew:
             refreshTrust()
             watchProcess(of: connection, client)
+            tellTrust(to: [client])
         case .subscribe, .policy, .status: refreshTrust()
         default: break
         }
@@ -302,19 +305,26 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         guard stamp != trustStamp || !table.hasTrust else { return }
         do {
             guard let published = try DomainFiles.published(in: folder.paths) else { return }
-            let isFirst = !table.hasTrust
-            trustStamp = stamp
+            let former = bundle
+            (trustStamp, bundle) = (stamp, published.bundle)
             handle(.trust(published.bundle, published.discoveryKey))
-            if isFirst {
+            if let former {
+                tellTrust(to: watchedClients)
+                neighbours?.follow(published.bundle, after: former)
+            } else {
                 restore()
                 restorePolicy()
                 restoreHosts()
-            } else {
-                neighbours?.restart()
             }
         } catch {
             logger.error("\(error)")
         }
+    }
+
+    /// Sidecars get a bundle with their next certificate, and ask for that at once when they hear of other managers.
+    private func tellTrust(to clients: Set<TopicTable.Client>) {
+        guard let bundle, !bundle.roster.statements.isEmpty else { return }
+        for client in clients { perform(.send(client, .trust(sequence: bundle.sequence))) }
     }
 
     private func restore() {
@@ -369,6 +379,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             notice.send()
             neighbours?.part(from: table.revokedIssuers)
             neighbours?.searchInternet()
+            // A takeover may stand now.
+            neighbours?.learnSoon()
         } catch {
             logger.error("the policy isn't kept: \(error)")
         }

@@ -142,7 +142,7 @@ extension Placing {
         }
     }
 
-    private func bundle() throws(RunnerFailure) -> TrustBundle {
+    func bundle() throws(RunnerFailure) -> TrustBundle {
         guard
             let file = OwnFile.read(paths.trustBundleFile, atMost: Limits.trustBundleBytesMaximum + 1),
             let bundle = try? TrustBundle(canonical: file)

@@ -79,7 +79,9 @@ extension Placing {
             placer.take(status, at: now)
             if status.host != host { store?.statuses[status.host] = status }
         } else if key.hasPrefix(PlacementOrder.keyPrefix) || key.hasPrefix(PlacementOrder.formerPrefix) {
+            refused.forget(key)
             do throws(RunnerFailure) { try hear(order: value, under: key, at: now) } catch {
+                refused.keep(value, under: key)
                 log("\(key) isn't followed: \(error)")
             }
         }

@@ -32,6 +32,7 @@ final class Placing {
     var fallbacks: [WorkloadName: PlacementOrder] = [:]
     var files: OrderFiles
     var revoked: RevokedKeys
+    var refused = RefusedOrders()
     /// Workloads whose orders have changed since the runner looked.
     var changed: Set<WorkloadName> = []
     /// Nil for a host's own orders.
@@ -113,6 +114,7 @@ final class Placing {
         guard store == nil || store?.heardAt != nil else { return [] }
         placer.stayAwake(at: now)
         beat(at: now)
+        hearRefusedOrders(at: now)
         var orders: [HostPlacer.Order] = []
         let due = MonotonicTime?.earlier(placer.next, decidesAt)
         if isOutdated || launches.all != decidedOn || due.map({ $0 <= now }) == true {

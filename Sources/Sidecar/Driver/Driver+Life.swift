@@ -49,6 +49,8 @@ extension Driver {
         case .callRequested(let sealed, let issuer, let places):
             feed(.callRequested(sealed, issuerKeyID: issuer, places: places))
         case .callWaits(let number, let places): connect(to: places, number, .relayed)
+        case .trust(let sequence):
+            if sequence > credentials?.current.bundle.sequence ?? .max { requestCredential() }
         case .refused(let why): logger.warning("mesh-node: \(why)")
         case .disconnected(let why):
             peerListener?.nodeLeft()

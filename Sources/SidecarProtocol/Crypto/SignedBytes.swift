@@ -18,6 +18,7 @@ package struct SignedBytes: Hashable, Sendable {
         case policy = "mesh/1 policy"
         case beacon = "mesh/1 beacon"
         case placementOrder = "mesh/1 placement order"
+        case managerStatement = "mesh/1 manager statement"
         case callRequest = "mesh/1 call request"
     }
 

@@ -18,6 +18,10 @@ package struct CertificateLife: Hashable, Sendable {
     /// Half of its life: it is renewed then, so that a renewal that fails has the other half to be repeated.
     package var half: WallTime { WallTime(milliseconds: begin.milliseconds + length / 2) }
 
+    /// From then on any manager renews it. Before, only the root that has signed it does, which hosts of earlier
+    /// releases know for sure.
+    package var handover: WallTime { WallTime(milliseconds: begin.milliseconds + length / 100 * 58) }
+
     /// Where it hasn't been renewed by then, somebody has to know.
     package var alarm: WallTime {
         WallTime(milliseconds: begin.milliseconds + length / 100 * CertificateLife.alarmPercent)

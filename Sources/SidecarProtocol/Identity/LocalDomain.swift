@@ -10,6 +10,13 @@ package struct IssuerDomain: Sendable {
     package var issuerCertificate: Certificate
     /// A local domain's alone; the root of every other one stays offline.
     package var rootKey: SigningKeyPair?
+    /// The root of a host that joined. It may sign once the bundle admits it.
+    package var managerKey: SigningKeyPair?
+
+    /// The root by which this host is a manager; nil where it is none.
+    package var activeRoot: SigningKeyPair? {
+        [rootKey, managerKey].compactMap { $0 }.first { bundle.roster.isActive($0.publicKey.keyID) }
+    }
 
     package init(
         bundle: TrustBundle, discoveryKey: DiscoveryKey, issuerKey: SigningKeyPair,
@@ -50,20 +57,28 @@ extension IssuerDomain {
         return try contents.signed(by: rootKey)
     }
 
-    /// Whether half of the issuer's life is over, or it isn't valid by this clock. Only a local domain's is
-    /// renewed on the spot.
+    /// Whether half of the issuer's life is over, or it isn't valid by this clock. Only a manager's is renewed
+    /// on the spot; one that joined gives the root that signed it some time to do so.
     package func needsRenewal(at now: WallTime) -> Bool {
-        guard rootKey != nil else { return false }
+        guard activeRoot != nil else { return false }
         let life = CertificateLife(of: issuerCertificate)
+        if rootKey == nil { return now >= life.handover }
         return now < issuerCertificate.notBefore || now >= life.half
     }
 
     /// Renews the issuer's certificate under the same key. Nil where only an offline root could.
     package func renewed(
-        at now: WallTime, serial: UInt64
+        at now: WallTime, for life: MonotonicTime.Span = Limits.issuerLifetime, serial: UInt64
     ) throws(CertificateError) -> IssuerDomain? {
-        guard let rootKey, case .host(let host)? = issuerCertificate.subject else { return nil }
+        guard let root = activeRoot, case .host(let host)? = issuerCertificate.subject else { return nil }
         var domain = self
+        guard let rootKey else {
+            let own = HostRegister.Host(
+                name: host, key: issuerKey.publicKey, names: issuerCertificate.names, joined: now)
+            domain.issuerCertificate = try own.certificate(
+                of: bundle.trustDomain, by: root, at: now, for: life, serial: serial)
+            return domain
+        }
         domain.issuerCertificate = try IssuerDomain.issuerCertificate(
             of: bundle.trustDomain, host: host, key: issuerKey.publicKey, rootKey: rootKey, at: now,
             serial: serial)

@@ -15,15 +15,18 @@ package struct PolicyKeyRequest: Hashable, Sendable {
     package let host: SigningPublicKey?
     /// Of the certificate; nil where whoever signs it decides.
     package let kind: CertificateContents.Kind?
+    /// The key's last certificate, by which any manager can renew it. A root that is offered comes with its own.
+    package let former: Certificate?
 
     package init(
         domain: TrustDomainID, key: SigningPublicKey, host: SigningPublicKey? = nil,
-        kind: CertificateContents.Kind? = nil
+        kind: CertificateContents.Kind? = nil, former: Certificate? = nil
     ) {
         self.domain = domain
         self.key = key
         self.host = host
         self.kind = kind
+        self.former = former
     }
 
     private enum Key {
@@ -33,6 +36,7 @@ package struct PolicyKeyRequest: Hashable, Sendable {
         static let host: UInt64 = 64
         static let word: UInt64 = 66
         static let kind: UInt64 = 68
+        static let former: UInt64 = 100
     }
 
     /// - Parameters:
@@ -48,6 +52,7 @@ package struct PolicyKeyRequest: Hashable, Sendable {
             written.known[Key.word] = .bytes(word.encoded())
         }
         written.known[Key.kind] = kind.map { .unsigned($0.rawValue) }
+        written.known[Key.former] = former.map { .bytes($0.encoded) }
         return SignedBytes(body: written.encoded(), context: .policyKeyRequest, signedBy: key).encoded()
     }
 
@@ -61,9 +66,11 @@ package struct PolicyKeyRequest: Hashable, Sendable {
                 signed.isValid(context: .policyKeyRequest, signedBy: key)
             else { throw .unexpected(field: "domain id, policy key or signature") }
             let kind = fields[Key.kind] == nil ? nil : try fields.unsigned(Key.kind, "kind")
+            let former = fields[Key.former] == nil ? nil : try fields.bytes(Key.former, "former certificate")
             self.init(
                 domain: domain, key: key, host: try PolicyKeyRequest.host(fields, of: key),
-                kind: kind.flatMap(CertificateContents.Kind.init))
+                kind: kind.flatMap(CertificateContents.Kind.init),
+                former: former.flatMap { try? Certificate(canonical: $0) })
         } catch { throw CertificateError(error) }
     }
 

@@ -12,7 +12,8 @@
 //   the identity ends when the first of the three does.
 //
 //   A bundle isn't signed: it is trusted because of where it was found (the operator's folder, or the
-//   issuer's socket on one's own host), never because of who sent it.
+//   issuer's socket on one's own host), never because of who sent it. It changes by an operator's hand,
+//   or by signed statements about managers (ManagerRoster), which it keeps in a field that earlier releases pass over.
 
 import Primitives
 
@@ -21,27 +22,51 @@ package struct TrustBundle: Hashable, Sendable {
     /// 1 for the first, one more for each that follows.
     package let sequence: UInt64
     package let id: TrustDomainID
+    /// Removed ones too, while they certify keys: `root(of:)` says whether a certificate is trusted.
     package let roots: [Certificate]
+    package let roster: ManagerRoster
     package let encoded: [UInt8]
 
     /// The first bundle of a domain: its hash becomes the domain's id.
     package init(firstOf trustDomain: String, roots: [Certificate]) throws(CertificateError) {
-        try self.init(trustDomain: trustDomain, sequence: 1, firstID: nil, roots: roots)
+        try self.init(
+            trustDomain: trustDomain, sequence: 1, firstID: nil, roster: ManagerRoster(founding: roots))
     }
 
-    /// The bundle that follows this one, with other roots.
+    /// The bundle that follows this one, with other first roots. The roots of later managers stay.
     package func following(roots: [Certificate]) throws(CertificateError) -> TrustBundle {
-        try TrustBundle(
-            trustDomain: trustDomain, sequence: sequence + 1, firstID: id, roots: roots)
+        var next = roster
+        next.found(on: roots)
+        return try TrustBundle(trustDomain: trustDomain, sequence: sequence + 1, firstID: id, roster: next)
     }
+
+    /// The bundle with those of the statements that can stand; this one where none can. Its number rises by one for
+    /// each, so that hosts which have heard the same have the same number.
+    package func taking(
+        _ statements: [ManagerStatement],
+        accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in false }
+    ) throws(CertificateError) -> TrustBundle {
+        var next = roster
+        let count = next.take(statements, accepts: accepts)
+        guard count > 0 else { return self }
+        return try TrustBundle(
+            trustDomain: trustDomain, sequence: sequence + UInt64(count), firstID: id, roster: next)
+    }
+
+    /// Whether the domain began on a host, and not with a root that is kept offline.
+    package var isLocal: Bool { trustDomain.hasPrefix("local-") }
 
     private init(
-        trustDomain: String, sequence: UInt64, firstID: TrustDomainID?, roots: [Certificate]
+        trustDomain: String, sequence: UInt64, firstID: TrustDomainID?, roster: ManagerRoster
     ) throws(CertificateError) {
         var written = VersionedFields()
         written.known[Key.trustDomain] = .text(trustDomain)
         written.known[Key.sequence] = .unsigned(sequence)
+        // Earlier releases read no more than eight, and find the others nowhere.
+        let roots =
+            roster.item == nil ? roster.roots : Array(roster.roots.prefix(Limits.trustBundleRootsMaximum))
         written.known[Key.roots] = .array(roots.map { .bytes($0.encoded) })
+        written.known[Key.roster] = roster.item
         written.known[Key.firstID] = firstID.map { .bytes($0.bytes) }
         try self.init(canonical: written.encoded())
     }
@@ -56,6 +81,7 @@ extension TrustBundle {
         static let roots: UInt64 = 4
         /// Absent from the first bundle, which can't contain its own hash.
         static let firstID: UInt64 = 5
+        static let roster: UInt64 = 64
     }
 
     package init(canonical bytes: [UInt8]) throws(CertificateError) {
@@ -63,7 +89,8 @@ extension TrustBundle {
         let read: VersionedFields
         do {
             read = try VersionedFields(
-                canonical: bytes, of: "trust bundle", keys: Key.trustDomain...Key.firstID)
+                canonical: bytes, of: "trust bundle", keys: Key.trustDomain...Key.firstID, later: [Key.roster]
+            )
         } catch { throw CertificateError(error) }
         let rootBytes: [[UInt8]]
         do {
@@ -73,7 +100,13 @@ extension TrustBundle {
             id = try TrustBundle.id(sequence: sequence, firstID: read.known[Key.firstID], of: bytes)
         } catch { throw CertificateError(error) }
         guard TrustDomain.isName(trustDomain) else { throw .invalid(field: "trust domain") }
-        roots = try TrustBundle.roots(rootBytes, of: trustDomain)
+        let listed = try TrustBundle.roots(rootBytes, of: trustDomain)
+        if let item = read.known[Key.roster] {
+            roster = try ManagerRoster(item)
+        } else {
+            roster = ManagerRoster(founding: listed)
+        }
+        roots = roster.roots
         encoded = bytes
     }
 
@@ -136,6 +169,23 @@ package struct VerifiedIdentity: Hashable, Sendable {
 }
 
 extension TrustBundle {
+    /// The root that has signed this certificate, where the domain trusts it for that key.
+    package func root(of certificate: Certificate) -> Certificate? {
+        guard !isCutOff(certificate) else { return nil }
+        return roots.first { certificate.isSigned(by: $0.signingKey) }
+    }
+
+    /// Whether a root has signed it that may sign now.
+    package func isByActiveRoot(_ certificate: Certificate) -> Bool {
+        roster.isActive(certificate.issuerKeyID) && root(of: certificate) != nil
+    }
+
+    /// Its root was removed, and the removal doesn't keep its key.
+    package func isCutOff(_ certificate: Certificate) -> Bool {
+        roster.isRemoved(certificate.issuerKeyID)
+            && !roster.keeps(certificate.signingKey.keyID, of: certificate.issuerKeyID)
+    }
+
     /// Whether the domain stands by this chain now.
     ///
     /// - Parameters:
@@ -157,6 +207,7 @@ extension TrustBundle {
         guard let root = roots.first(where: { $0.signingKey.keyID == issuer.issuerKeyID }) else {
             throw .unknownRoot(keyID: issuer.issuerKeyID)
         }
+        guard !isCutOff(issuer) else { throw .removedRoot(keyID: issuer.issuerKeyID) }
         guard issuer.isSigned(by: root.signingKey) else { throw .badSignature(.issuer) }
         guard leaf.issuerKeyID == issuer.signingKey.keyID else { throw .wrongIssuer }
         guard leaf.isSigned(by: issuer.signingKey) else { throw .badSignature(leaf.kind) }

@@ -5,6 +5,7 @@ package enum TrustError: Error, Equatable, Sendable, CustomStringConvertible {
     case wrongKind(CertificateContents.Kind)
     case wrongDomain(String, expected: String)
     case unknownRoot(keyID: [UInt8])
+    case removedRoot(keyID: [UInt8])
     /// The leaf names another issuer than the one beside it.
     case wrongIssuer
     case badSignature(CertificateContents.Kind)
@@ -24,6 +25,9 @@ package enum TrustError: Error, Equatable, Sendable, CustomStringConvertible {
         case .unknownRoot(let keyID):
             "the issuer is signed by the root \(keyID.hex), which the trust bundle doesn't hold:"
                 + " install the domain's newest bundle"
+        case .removedRoot(let keyID):
+            "the issuer is signed by the root \(keyID.hex), whose host was removed: this issuer's host comes back by"
+                + " a new code, and mesh join --leave"
         case .wrongIssuer: "the certificate was signed by another issuer than the one sent with it"
         case .badSignature(let kind): "the \(kind) certificate's signature is wrong"
         case .notYetValid(let kind, let milliseconds):

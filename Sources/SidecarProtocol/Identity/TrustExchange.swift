@@ -85,7 +85,7 @@ package struct TrustGrant: Hashable, Sendable {
         if issuer.kind != .issuer { return "it holds no issuer's certificate" }
         if issuer.signingKey != key { return "it was made for another request" }
         if issuer.trustDomain != bundle.trustDomain { return "its certificate is of another domain" }
-        guard let root = bundle.roots.first(where: { issuer.isSigned(by: $0.signingKey) }) else {
+        guard let root = bundle.root(of: issuer) else {
             return "no root of its bundle signed its certificate"
         }
         if now >= issuer.notAfter || now >= root.notAfter { return "its certificate has ended" }

@@ -10,7 +10,10 @@ package enum HostOrder: Hashable, Sendable {
     ///   - proof: the hash of `InvitationSecret.proof`.
     ///   - names: what a host may run that comes by it.
     ///   - hosts: how many may come.
-    case invite(proof: [UInt8], names: [IdentityPattern], for: MonotonicTime.Span, hosts: Int = 1)
+    ///   - manages: whether they become managers, while there is room.
+    case invite(
+        proof: [UInt8], names: [IdentityPattern], for: MonotonicTime.Span, hosts: Int = 1,
+        manages: Bool = false)
     /// A guest asks, who has shown that it knows the code.
     case admit(proof: [UInt8], JoinRequest)
     /// Does this issuer's certificate have to be renewed by a root elsewhere? Answered by `request`, or `done`.
@@ -18,35 +21,62 @@ package enum HostOrder: Hashable, Sendable {
     /// Does this host lack a certificate by which it may operate the domain? Answered by `request`, or `done`.
     case operating
     /// A `TrustRequest`, or a `PolicyKeyRequest`, of an issuer that was let in before. Answered by `certificate`.
-    case renew(request: [UInt8])
+    ///
+    /// - Parameter shown: the certificate of the asking host's issuer, from its handshake.
+    case renew(request: [UInt8], shown: [UInt8]? = nil)
     /// This issuer's next certificate, or that of its host's operator's or policy key.
     case take(certificate: [UInt8])
     /// `mesh hosts remove`.
     case remove(host: String)
     /// No code that was made until now is good any more.
     case endInvitations
-    /// `mesh hosts promote`: it may have an operator's and a policy key, too.
+    /// `mesh hosts promote`: it becomes a manager, or will once it offers its root.
     case promote(host: String)
+    /// Has this host a root to offer? Answered by `request`, or `done`.
+    case offer
+    /// Statements about managers that neighbours have, and the ids of those takeovers that the node accepts.
+    case learn(statements: [[UInt8]], takeovers: [[UInt8]])
+    /// Ends the roots of these key ids, but for the keys that they go on certifying.
+    case end(roots: [[UInt8]], host: String, keeping: [[UInt8]])
+    /// This host becomes a manager by its own word, where it is none, and certifies the keys that it lacks.
+    case takeOver
+    /// `mesh hosts accept`.
+    case confirm(code: String)
 
     package func encoded() -> [UInt8] {
         let items: [CBOR] =
             switch self {
-            case .invite(let proof, let names, let span, let hosts):
+            case .invite(let proof, let names, let span, let hosts, let manages):
                 [
                     .unsigned(Kind.invite), .bytes(proof), .array(names.map { .text($0.description) }),
                     .unsigned(span.milliseconds),
-                ] + (hosts == 1 ? [] : [.unsigned(UInt64(hosts))])
+                ] + HostOrder.guests(hosts, manages)
             case .admit(let proof, let request):
                 [.unsigned(Kind.admit), .bytes(proof), .bytes(request.encoded())]
             case .renewal: [.unsigned(Kind.renewal)]
             case .operating: [.unsigned(Kind.operating)]
-            case .renew(let request): [.unsigned(Kind.renew), .bytes(request)]
+            case .renew(let request, nil): [.unsigned(Kind.renew), .bytes(request)]
+            case .renew(let request, let shown?): [.unsigned(Kind.renew), .bytes(request), .bytes(shown)]
             case .take(let certificate): [.unsigned(Kind.take), .bytes(certificate)]
             case .remove(let host): [.unsigned(Kind.remove), .text(host)]
             case .endInvitations: [.unsigned(Kind.endInvitations)]
             case .promote(let host): [.unsigned(Kind.promote), .text(host)]
+            case .offer: [.unsigned(Kind.offer)]
+            case .learn(let statements, let takeovers):
+                [.unsigned(Kind.learn), HostOrder.list(statements), HostOrder.list(takeovers)]
+            case .end(let roots, let host, let keys):
+                [.unsigned(Kind.end), HostOrder.list(roots), .text(host), HostOrder.list(keys)]
+            case .takeOver: [.unsigned(Kind.takeOver)]
+            case .confirm(let code): [.unsigned(Kind.confirm), .text(code)]
             }
         return CBOR.array(items).encoded()
+    }
+
+    private static func list(_ items: [[UInt8]]) -> CBOR { .array(items.map { .bytes($0) }) }
+
+    private static func guests(_ hosts: Int, _ manages: Bool) -> [CBOR] {
+        if manages { return [.unsigned(UInt64(hosts)), .bool(true)] }
+        return hosts == 1 ? [] : [.unsigned(UInt64(hosts))]
     }
 
     private enum Kind {
@@ -59,6 +89,11 @@ package enum HostOrder: Hashable, Sendable {
         static let endInvitations: UInt64 = 38
         static let operating: UInt64 = 48
         static let promote: UInt64 = 49
+        static let offer: UInt64 = 50
+        static let learn: UInt64 = 51
+        static let end: UInt64 = 52
+        static let takeOver: UInt64 = 53
+        static let confirm: UInt64 = 54
     }
 
     /// Nil where the message is something else, such as a certificate request.
@@ -81,7 +116,8 @@ package enum HostOrder: Hashable, Sendable {
             }
             self = .invite(
                 proof: try fields.bytes(0, "proof", count: 32), names: try IdentityPattern.list(names),
-                for: .milliseconds(life), hosts: Int(hosts))
+                for: .milliseconds(life), hosts: Int(hosts),
+                manages: fields.count > 4 && fields.items[4] == .bool(true))
         case Kind.admit:
             self = .admit(
                 proof: try fields.bytes(0, "proof", count: 32),
@@ -91,7 +127,9 @@ package enum HostOrder: Hashable, Sendable {
         case Kind.operating: self = .operating
         case Kind.renew:
             self = .renew(
-                request: try fields.bytes(0, "trust request", maximum: Limits.certificateBytesMaximum))
+                request: try fields.bytes(0, "trust request", maximum: Limits.certificateBytesMaximum),
+                shown: fields.count > 1
+                    ? try fields.bytes(1, "issuer", maximum: Limits.certificateBytesMaximum) : nil)
         case Kind.take:
             self = .take(
                 certificate: try fields.bytes(0, "certificate", maximum: Limits.certificateBytesMaximum))
@@ -99,6 +137,27 @@ package enum HostOrder: Hashable, Sendable {
         case Kind.endInvitations: self = .endInvitations
         case Kind.promote:
             self = .promote(host: try fields.text(0, "host", maximum: Limits.nameBytesMaximum))
+        default: self = try HostOrder.aboutManagers(kind, fields)
+        }
+    }
+
+    private static func aboutManagers(_ kind: UInt64, _ fields: MessageFields) throws(CBORError) -> HostOrder
+    {
+        let count = Limits.managerStatementsMaximum
+        switch kind {
+        case Kind.offer: return .offer
+        case Kind.learn:
+            return .learn(
+                statements: try fields.byteStrings(
+                    0, "statements", count: count, bytes: Limits.managerStatementBytesMaximum),
+                takeovers: try fields.byteStrings(1, "takeovers", count: count, bytes: 16))
+        case Kind.end:
+            return .end(
+                roots: try fields.byteStrings(0, "roots", count: count, bytes: 16),
+                host: try fields.text(1, "host", maximum: Limits.nameBytesMaximum),
+                keeping: try fields.byteStrings(2, "keys", count: Limits.managerKeptMaximum, bytes: 16))
+        case Kind.takeOver: return .takeOver
+        case Kind.confirm: return .confirm(code: try fields.text(0, "code", maximum: Limits.nameBytesMaximum))
         default: throw .unexpected(field: "order")
         }
     }

@@ -1,6 +1,6 @@
-// The register as the issuer keeps it on its disk: `[1, [[name, key, [pattern…], joined, may operate]…]]`, where the last
-// one is left out if it is false. Its invitations are another file:
-// `[1, [[hash of the proof, [pattern…], end, places, [[name, key, joined, may operate]…]]…]]`.
+// The register as the issuer keeps it on its disk: `[1, [[name, key, [pattern…], joined, may operate, may manage]…]]`,
+// where the last two are left out if they are false. Its invitations are another file:
+// `[1, [[hash of the proof, [pattern…], end, places, [[name, key, joined, may operate, may manage]…], manages, bundle]…]]`.
 
 import Primitives
 
@@ -15,7 +15,7 @@ extension HostRegister {
                             .text(host.name), .bytes(host.key.bytes),
                             .array(host.names.map { .text($0.description) }),
                             .unsigned(UInt64(clamping: host.joined.milliseconds)),
-                        ] + (host.mayOperate ? [.bool(true)] : []))
+                        ] + host.rights)
                 }),
         ]).encoded()
     }
@@ -48,8 +48,9 @@ extension HostRegister {
                             [
                                 .text(guest.name), .bytes(guest.key.bytes),
                                 .unsigned(UInt64(clamping: guest.joined.milliseconds)),
-                            ] + (guest.mayOperate ? [.bool(true)] : []))
+                            ] + guest.rights)
                     }),
+                .bool(invitation.manages), .bytes(invitation.bundle),
             ])
         }
         return CBOR.array([.unsigned(1), .array(items)]).encoded()
@@ -73,6 +74,9 @@ extension HostRegister {
             var invitation = Invitation(
                 names: try IdentityPattern.list(patterns),
                 until: try InvitationEnd(fields[2]).time(in: boot, at: now), places: Int(places))
+            if fields.count > 6, case .bytes(let bundle) = fields[6] {
+                (invitation.manages, invitation.bundle) = (fields[5] == .bool(true), bundle)
+            }
             for guest in guests {
                 guard case .array(let parts) = guest, parts.count >= 3 else {
                     throw .unexpected(field: "guest")
@@ -87,6 +91,10 @@ extension HostRegister {
 }
 
 extension HostRegister.Host {
+    fileprivate var rights: [CBOR] {
+        mayManage ? [.bool(true), .bool(true)] : mayOperate ? [.bool(true)] : []
+    }
+
     fileprivate init(_ item: CBOR) throws(CBORError) {
         guard case .array(let parts) = item, parts.count >= 4, case .text(let name) = parts[0],
             WorkloadName.isLabel(name), case .bytes(let bytes) = parts[1],
@@ -95,8 +103,9 @@ extension HostRegister.Host {
         else { throw .unexpected(field: "host") }
         self.init(
             name: name, key: key, names: try IdentityPattern.list(patterns),
-            joined: WallTime(milliseconds: Int64(joined)),
-            mayOperate: parts.count > 4 && parts[4] == .bool(true))
+            joined: WallTime(milliseconds: Int64(joined)))
+        mayOperate = parts.count > 4 && parts[4] == .bool(true)
+        mayManage = parts.count > 5 && parts[5] == .bool(true)
     }
 }
 

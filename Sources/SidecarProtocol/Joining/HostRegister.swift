@@ -6,7 +6,7 @@
 //                │  ▲──(more hosts may come)  └──(another key) refused, with the names of those who have used it
 //                └── too late ──▶ refused
 //
-//   The issuer of the host that has the root's key keeps this, on its disk before it answers: the next one knows
+//   The issuer of each manager keeps this, on its disk before it answers: the next one knows
 //   which codes are open, and which were used. An invitation is known by a proof that only its code gives: the
 //   node, which talks to strangers, can't make the issuer sign for a host that nobody invited.
 
@@ -22,6 +22,12 @@ package struct HostRegister: Sendable {
         package var joined: WallTime
         /// It may have an operator's and a policy key: its invitation let it run everything.
         package var mayOperate = false
+        /// Its root is admitted when it offers one.
+        package var mayManage = false
+
+        package init(name: String, key: SigningPublicKey, names: [IdentityPattern], joined: WallTime) {
+            (self.name, self.key, self.names, self.joined) = (name, key, names, joined)
+        }
     }
 
     struct Invitation: Sendable {
@@ -30,6 +36,9 @@ package struct HostRegister: Sendable {
         /// How many hosts may come by it.
         var places: Int
         var guests: [Host] = []
+        var manages = false
+        /// The bundle whose hash is in the code. Empty where an earlier release has made it.
+        var bundle: [UInt8] = []
     }
 
     package private(set) var hosts: [Host]
@@ -43,7 +52,7 @@ package struct HostRegister: Sendable {
     ///   - places: how many hosts may come by it.
     package mutating func invite(
         _ proof: [UInt8], toRun names: [IdentityPattern], places: Int = 1, for span: MonotonicTime.Span,
-        at now: MonotonicTime
+        manages: Bool = false, bundle: [UInt8] = [], at now: MonotonicTime
     ) throws(JoinRefusal) {
         // Those that are over are still told so.
         invitations = invitations.filter { now < $0.value.until + Limits.invitationMemory }
@@ -57,17 +66,20 @@ package struct HostRegister: Sendable {
         guard invitations.count < Limits.invitationsMaximum else { throw .tooManyInvitations }
         invitations[proof] = Invitation(
             names: names, until: now + min(span, Limits.invitationLife),
-            places: min(max(places, 1), Limits.invitationHostsMaximum))
+            places: min(max(places, 1), Limits.invitationHostsMaximum), manages: manages, bundle: bundle)
     }
 
     /// Lets a host in.
     ///
     /// - Parameters:
     ///   - proof: as the node learned it from the guest.
-    ///   - own: the name of the host that has the root.
+    ///   - own: the name of this host.
+    ///   - others: the names of hosts that other managers have let in.
+    ///   - managers: the key ids of the managers' issuers.
     /// - Returns: what its issuer's certificate is to say.
     package mutating func admit(
-        _ request: TrustRequest, by proof: [UInt8], besides own: String, at now: Now
+        _ request: TrustRequest, by proof: [UInt8], besides own: String, and others: [String] = [],
+        managers: [[UInt8]] = [], at now: Now
     ) throws(JoinRefusal) -> Host {
         let hash = SHA256.hash(proof)
         guard let invitation = invitations[hash] else { throw .unknown }
@@ -83,9 +95,14 @@ package struct HostRegister: Sendable {
         guard hosts.count < Limits.registeredHostsMaximum else { throw .tooManyHosts }
         guard !hosts.contains(where: { $0.key == request.issuerKey }) else { throw .joined }
         var host = Host(
-            name: freeName(request.host, besides: own), key: request.issuerKey, names: invitation.names,
+            name: freeName(request.host, besides: others + [own]), key: request.issuerKey,
+            names: invitation.names,
             joined: now.wall)
         host.mayOperate = invitation.names.contains(.everything)
+        let coming = hosts.count { $0.mayManage && !managers.contains($0.key.keyID) }
+        host.mayManage =
+            host.mayOperate && invitation.manages
+            && max(managers.count, 1) + coming < Limits.managersByInvitation
         hosts.append(host)
         invitations[hash]?.guests.append(host)
         return host
@@ -97,6 +114,11 @@ package struct HostRegister: Sendable {
             throw .unregistered(request.host)
         }
         return host
+    }
+
+    /// The bundle that a guest expects. The domain's may have changed since the code was made.
+    package func bundle(of proof: [UInt8]) -> TrustBundle? {
+        invitations[SHA256.hash(proof)].flatMap { try? TrustBundle(canonical: $0.bundle) }
     }
 
     /// Whether no further host may come by it.
@@ -111,8 +133,6 @@ package struct HostRegister: Sendable {
         }
     }
 
-    /// The code by which it came is good for nobody any more.
-    ///
     /// The host that asks for a certificate by which it may operate the domain.
     package func host(of request: PolicyKeyRequest) throws(JoinRefusal) -> Host {
         guard let host = hosts.first(where: { $0.key == request.host }) else { throw .unregistered("?") }
@@ -122,13 +142,15 @@ package struct HostRegister: Sendable {
         return host
     }
 
-    /// Lets a host operate the domain that may run everything anyway.
+    /// Makes a manager of a host that may run everything anyway.
     package mutating func promote(_ name: String) throws(JoinRefusal) {
         guard let index = hosts.firstIndex(where: { $0.name == name }) else { throw .unregistered(name) }
         guard hosts[index].names.contains(.everything) else { throw .mayNotOperate(name) }
-        hosts[index].mayOperate = true
+        (hosts[index].mayOperate, hosts[index].mayManage) = (true, true)
     }
 
+    /// The code by which it came is good for nobody any more.
+    ///
     /// - Returns: false where there is no such host.
     package mutating func remove(_ name: String) -> Bool {
         let count = hosts.count
@@ -138,8 +160,8 @@ package struct HostRegister: Sendable {
     }
 
     /// `web`, `web-2`, …: fresh machines often have one name.
-    private func freeName(_ wish: String, besides own: String) -> String {
-        let taken = Set(hosts.map(\.name) + [own])
+    private func freeName(_ wish: String, besides others: [String]) -> String {
+        let taken = Set(hosts.map(\.name) + others)
         if !taken.contains(wish) { return wish }
         var number = 2
         while true {
@@ -164,7 +186,9 @@ extension HostRegister.Host {
             serial: serial)
         contents.names = names
         // Each host takes part in deciding who runs what, whatever it may run itself.
-        if names.count < Limits.certificateListMaximum { contents.names.append(.meshOwn) }
+        if names.count < Limits.certificateListMaximum, !names.contains(.meshOwn) {
+            contents.names.append(.meshOwn)
+        }
         return try contents.signed(by: root)
     }
 }
@@ -180,6 +204,9 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
     case unregistered(String)
     case mayNotOperate(String)
     case removed
+    case noManager
+    case tooManyManagers
+    case rosterFull
     case otherClock(milliseconds: Int64)
 
     package var description: String {
@@ -199,6 +226,11 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
             "the host \(host) wasn't let in by an invitation, or was removed; have its issuer signed by mesh"
                 + " trust request and sign, or let it join anew"
         case .removed: "the policy in force has removed this host; let it join anew: mesh join --leave"
+        case .noManager: "this host is no manager, and has no root's key; do it on one that mesh hosts shows"
+        case .tooManyManagers:
+            "the domain has \(Limits.managersMaximum) managers, which is the maximum; remove one first: mesh hosts remove"
+        case .rosterFull:
+            "the trust bundle has no room for this change; remove hosts that are gone first: mesh hosts remove"
         case .mayNotOperate(let host):
             "the host \(host) wasn't invited to run everything, and so gets no operator's key; see mesh trust"
                 + " operator-key"

@@ -29,15 +29,16 @@ package struct JoinRequest: Hashable, Sendable {
 }
 
 package enum JoinAnswer: Hashable, Sendable {
-    /// With the inviting host's name.
-    case admitted(TrustGrant, by: String)
+    /// With the inviting host's name, and whether the guest is to be a manager.
+    case admitted(TrustGrant, by: String, manages: Bool = false)
     /// What is wrong, and what to do about it, with a semicolon between.
     case refused(String)
 
     package func encoded() -> [UInt8] {
         let items: [CBOR] =
             switch self {
-            case .admitted(let grant, let host): [.unsigned(1), .bytes(grant.encoded()), .text(host)]
+            case .admitted(let grant, let host, let manages):
+                [.unsigned(1), .bytes(grant.encoded()), .text(host)] + (manages ? [.bool(true)] : [])
             case .refused(let reason): [.unsigned(2), .text(reason)]
             }
         return CBOR.array(items).encoded()
@@ -52,7 +53,7 @@ package enum JoinAnswer: Hashable, Sendable {
             guard let grant = try? TrustGrant(canonical: bytes), WorkloadName.isLabel(host) else {
                 throw .unexpected(field: "grant or host")
             }
-            self = .admitted(grant, by: host)
+            self = .admitted(grant, by: host, manages: fields.count > 2 && fields.items[2] == .bool(true))
         case 2: self = .refused(try fields.text(0, "reason", maximum: Limits.logLineBytesMaximum))
         default: throw .unexpected(field: "answer to a join request")
         }

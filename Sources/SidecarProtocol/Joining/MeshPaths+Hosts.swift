@@ -1,4 +1,6 @@
 extension MeshPaths {
+    /// The root of a host that joined, by which it is a manager or may become one.
+    package var managerKeyFile: String { trustFolder + "/manager.key" }
     /// The hosts that this one's root has let in. It goes where the issuer's folder goes.
     package var hostsFile: String { issuerFolder + "/hosts" }
     /// Codes by which further hosts may come, as the issuer knows them: who may come, and who has.

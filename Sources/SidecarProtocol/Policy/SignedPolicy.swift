@@ -92,7 +92,9 @@ extension TrustBundle {
         guard certificate.kind == .policy, certificate.trustDomain == trustDomain else {
             throw .wrongCertificate
         }
-        guard let root = roots.first(where: { $0.signingKey.keyID == certificate.issuerKeyID }) else {
+        guard let root = roots.first(where: { $0.signingKey.keyID == certificate.issuerKeyID }),
+            !isCutOff(certificate)
+        else {
             throw .unknownRoot(keyID: certificate.issuerKeyID)
         }
         guard certificate.isSigned(by: root.signingKey) else { throw .badCertificateSignature }

@@ -173,7 +173,7 @@ extension PlacementOrder {
         guard let certificate = try? Certificate(canonical: certificateBytes) else { throw .malformed }
         guard domain == bundle.id, certificate.trustDomain == bundle.trustDomain else { throw .otherDomain }
         guard certificate.kind == .placement,
-            let root = bundle.roots.first(where: { certificate.isSigned(by: $0.signingKey) }),
+            let root = bundle.root(of: certificate),
             signed.isValid(context: .placementOrder, signedBy: certificate.signingKey)
         else { throw .notSigned }
         guard !certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) else { throw .revoked }

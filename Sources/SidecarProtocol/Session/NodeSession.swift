@@ -37,6 +37,9 @@ package struct NodeSession {
     private var transport: NoiseTransport?
     /// The other host's, once established.
     package private(set) var peer: Certificate?
+    package private(set) var peerIssuer: Certificate?
+    /// About managers, from the peer's handshake; also where the peer wasn't trusted. Nothing of them is checked.
+    package private(set) var offeredStatements: [[UInt8]] = []
     /// Less than one unit.
     private var input: [UInt8] = []
     private var output: [UInt8] = []
@@ -157,7 +160,7 @@ package struct NodeSession {
                 throw .version(chosen: offered.upperBound, peer: proof.versions)
             }
             let certificate = try verify(proof, state, at: now)
-            appendUnit(try write(PeerProof(credential, versions: offered).encoded, &state))
+            appendUnit(try write(ownProof.encoded, &state))
             establish(state, certificate, at: now)
         case .awaitingMessage3(var state):
             let proof = try read(unit, &state)
@@ -256,16 +259,24 @@ extension NodeSession {
             pattern: .XX, initiator: false, prologue: preamble.encoded, s: credential.staticKey,
             e: makeEphemeral(), rs: nil)
         do { _ = try state.readMessage(flight.message) } catch { throw .handshake(error) }
-        appendUnit(try write(PeerProof(credential, versions: Preamble.versions).encoded, &state))
+        appendUnit(try write(ownProof.encoded, &state))
         phase = .awaitingMessage3(state)
     }
 
-    private func read(
+    private var ownProof: PeerProof {
+        var proof = PeerProof(credential, versions: Preamble.versions)
+        proof.statements = credential.bundle.roster.statements.map(\.encoded)
+        return proof
+    }
+
+    private mutating func read(
         _ message: [UInt8], _ state: inout HandshakeState
     ) throws(SessionError) -> PeerProof {
         let payload: [UInt8]
         do { payload = try state.readMessage(message) } catch { throw .handshake(error) }
-        return try PeerProof(parsing: payload)
+        let proof = try PeerProof(parsing: payload)
+        offeredStatements = proof.statements
+        return proof
     }
 
     private func write(
@@ -295,7 +306,7 @@ extension NodeSession {
         _ state: HandshakeState, _ verified: VerifiedIdentity, at now: Now
     ) {
         transport = state.split()
-        peer = verified.certificate
+        (peer, peerIssuer) = (verified.certificate, verified.chain.issuer)
         phase = .established
         lastHeard = now.monotonic
         // Its end may lie millennia ahead: the hour is shorter, and no number runs over.

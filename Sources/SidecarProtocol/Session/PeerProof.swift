@@ -3,13 +3,14 @@
 import Primitives
 
 /// Canonical CBOR: 0 and 1 the range of versions, 2 the leaf, 3 its chain (one issuer), 64 further ciphers of
-/// records, where there are any.
+/// records, where there are any; between nodes 100, the statements about managers.
 struct PeerProof {
     var versions: ClosedRange<UInt8>
     var certificate: [UInt8]
     /// Its issuer's.
     var issuer: [UInt8]
     var ciphers: RecordCiphers
+    var statements: [[UInt8]] = []
 
     init(_ credential: Credential, versions: ClosedRange<UInt8>, ciphers: RecordCiphers = []) {
         (self.versions, self.ciphers) = (versions, ciphers)
@@ -24,6 +25,7 @@ struct PeerProof {
         fields[2] = .bytes(certificate)
         fields[3] = .array([.bytes(issuer)])
         if !ciphers.isEmpty { fields[64] = .unsigned(ciphers.rawValue) }
+        if !statements.isEmpty { fields[100] = .array(statements.map { .bytes($0) }) }
         return fields.item.encoded()
     }
 
@@ -40,6 +42,7 @@ struct PeerProof {
             guard issuers.count == 1 else { throw CBORError.unexpected(field: "chain") }
             issuer = issuers[0]
             ciphers = RecordCiphers(rawValue: fields[64] == nil ? 0 : try fields.unsigned(64, "ciphers"))
+            if fields[100] != nil { statements = try fields.byteStrings(100, "statements") }
         } catch { throw .handshakePayload(error) }
     }
 

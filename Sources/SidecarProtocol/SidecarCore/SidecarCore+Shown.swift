@@ -46,7 +46,7 @@ extension SidecarCore {
 
 extension Certificate {
     /// Of an issuer's: the host whose it is.
-    var hostName: String? {
+    package var hostName: String? {
         if case .host(let name)? = contents.subject { name } else { nil }
     }
 }

@@ -64,6 +64,11 @@ package enum NodeMessage: Hashable, Sendable {
     case renewed(certificate: [UInt8])
     /// Between nodes: what is new is named, asked for, and compared.
     case news(GossipMessage)
+    /// Between nodes: a `ManagerStatement`.
+    case manager(statement: [UInt8])
+    /// This node's trust bundle has got this number. A sidecar with an older one renews its certificate. A neighbour
+    /// tells again what this node may have refused.
+    case trust(sequence: UInt64)
     case unknown(kind: UInt64)
 }
 
@@ -253,6 +258,8 @@ extension NodeMessage {
             case .renewal(let request): [.unsigned(36), .bytes(request)]
             case .renewed(let certificate): [.unsigned(37), .bytes(certificate)]
             case .news(let message): [.unsigned(48)] + message.items
+            case .manager(let statement): [.unsigned(50), .bytes(statement)]
+            case .trust(let sequence): [.unsigned(51), .unsigned(sequence)]
             case .unknown(let kind): [.unsigned(kind)]
             }
         return CBOR.array(items).encoded()
@@ -306,6 +313,10 @@ extension NodeMessage {
         case 32...37: self = try NodeMessage.ofHosts(kind, fields)
         case ReachMessage.kinds: self = .reach(try ReachMessage(kind, fields))
         case 48: self = .news(try GossipMessage(fields.items))
+        case 50:
+            self = .manager(
+                statement: try fields.bytes(0, "statement", maximum: Limits.managerStatementBytesMaximum))
+        case 51: self = .trust(sequence: try fields.unsigned(0, "number of the bundle"))
         default: self = .unknown(kind: kind)
         }
     }

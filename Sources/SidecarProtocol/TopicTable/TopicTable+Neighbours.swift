@@ -70,8 +70,17 @@ extension TopicTable {
         case .renewal(let request): effects.append(.renewIssuer(neighbour, request: request))
         case .renewed(let certificate): effects.append(.takeIssuer(certificate))
         case .news(let message): heard(message, neighbour, at: now, effects: &effects)
-        case .refused, .status, .hosts, .reachable, .unknown: break
+        case .trust: tellAgain(neighbour, at: now, effects: &effects)
+        case .refused, .status, .hosts, .reachable, .manager, .unknown: break
         }
+    }
+
+    /// It trusts other roots now.
+    private mutating func tellAgain(_ neighbour: Neighbour, at now: Now, effects: inout [Effect]) {
+        greet(neighbour, effects: &effects)
+        guard neighbours[neighbour]?.compared.take(at: now.monotonic) == true else { return }
+        neighbours[neighbour]?.certificates = []
+        tellEverything(to: neighbour, at: now, effects: &effects)
     }
 
     private mutating func accept(

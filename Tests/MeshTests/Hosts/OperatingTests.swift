@@ -46,6 +46,7 @@ struct OperatingTests {
             #expect(try await a.mesh("apply", try file(a, "w1", "hosts: [c]")).isSuccess)
             let first = try await hostNames(b).first { !["b", "c"].contains($0) }
             try await eventually("all three to be known as operators") { try await operators(b).count == 3 }
+            try await eventually("two standbys") { try await c.hosts().count { $0["standby"].isTrue } == 2 }
             await a.kill()
             for words in [
                 ["apply", try file(b, "w2", "hosts: [c]")], ["restart", "w1"], ["lock", "w2", "--ttl", "5m"],
@@ -58,9 +59,11 @@ struct OperatingTests {
             }
             #expect(try await placed(c)["default/w1"] == "c")
             try await eventually("the lock on c") { try await locked(c) == ["default/w2"] }
-            // What still needs the root says so.
-            let invited = try await b.mesh("invite")
-            #expect(!invited.isSuccess && invited.error.contains("root's key"), "\(invited)")
+            // b was a standby, and has taken over by removing the only manager.
+            _ = try await b.invite()
+            try await eventually("c to accept that", within: .seconds(90)) { try await c.managers() == ["b"] }
+            let invited = try await c.mesh("invite")
+            #expect(!invited.isSuccess && invited.error.contains("do it on b"), "\(invited)")
         }
     }
 

@@ -11,6 +11,7 @@ enum JoinProperties {
         ("join-answer", answer), ("host-order", order), ("host-reply", reply), ("host-register", register),
         ("invitations", invitations), ("invitation-secrets", secrets),
         ("join-session", session), ("known-hosts", knownHosts), ("host-greeting", greeting),
+        ("manager-statement", statement), ("managers-bundle", bundle), ("backup-label", label),
     ]
 
     static func seeds() throws -> [[UInt8]] {
@@ -34,7 +35,17 @@ enum JoinProperties {
         _ = knownHosts.saw(known)
         var guest = try JoinSession(
             joiningBy: InvitationCodeTests.secret, ephemeral: TrustFixture.exchange(1))
-        return [
+        var first = try ManagerFixture(1)
+        var second = try first.admit(2)
+        try second.sign(.removal, first, keeping: [second.id])
+        let statements = second.bundle.roster.statements.map(\.encoded)
+        return statements + [
+            second.bundle.encoded, HostOrder.learn(statements: statements, takeovers: [first.id]).encoded(),
+            HostOrder.end(roots: [first.id], host: "a", keeping: [second.id]).encoded(),
+            BackupLabel(
+                made: TrustFixture.now, identity: grant, endpoints: known.endpoints, nodeFile: [1],
+                isShared: true
+            ).encoded(),
             code.encoded, Array(code.text.utf8), request.encoded(), answer.encoded(),
             HostOrder.admit(proof: SHA256.hash([]), request).encoded(),
             HostOrder.invite(proof: SHA256.hash([]), names: [pattern], for: .seconds(1)).encoded(),
@@ -49,6 +60,24 @@ enum JoinProperties {
             ]),
             guest.takeOutput(),
         ]
+    }
+
+    /// No changed statement is taken.
+    @Sendable private static func statement(_ bytes: [UInt8]) {
+        guard let statement = try? ManagerStatement(canonical: bytes), let first = try? ManagerFixture(1),
+            let next = try? first.bundle.taking([statement])
+        else { return }
+        precondition(next == first.bundle || statement.host == "h2" && statement.kind == .admission)
+    }
+
+    @Sendable private static func bundle(_ bytes: [UInt8]) {
+        guard let bundle = try? TrustBundle(canonical: bytes) else { return }
+        precondition(bundle.encoded == bytes && !bundle.roots.isEmpty)
+    }
+
+    @Sendable private static func label(_ bytes: [UInt8]) {
+        guard let label = try? BackupLabel(canonical: bytes) else { return }
+        precondition((try? BackupLabel(canonical: label.encoded())) == label)
     }
 
     @Sendable private static func code(_ bytes: [UInt8]) {

@@ -107,9 +107,9 @@ import Testing
     func later() throws {
         let longer = CBOR.array([.unsigned(7), .text("more")]).encoded()
         #expect(try ClientMessage(canonical: longer) == .stop)
-        let unknown = CBOR.array([.unsigned(50), .map([]), .null]).encoded()
-        #expect(try ClientMessage(canonical: unknown) == .unknown(kind: 50))
-        #expect(try NodeMessage(canonical: unknown) == .unknown(kind: 50))
+        let unknown = CBOR.array([.unsigned(200), .map([]), .null]).encoded()
+        #expect(try ClientMessage(canonical: unknown) == .unknown(kind: 200))
+        #expect(try NodeMessage(canonical: unknown) == .unknown(kind: 200))
         let news = CBOR.array([.unsigned(48), .unsigned(6), .bytes([1, 2, 3]), .null]).encoded()
         #expect(try NodeMessage(canonical: news) == .news(.later(kind: 6)))
     }

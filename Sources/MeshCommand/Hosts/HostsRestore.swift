@@ -1,0 +1,161 @@
+// A host made again from its backup.
+//
+// The archive is unpacked into a folder of its own first. Only once its last piece has proved it whole do its parts take
+// the places of those that are here, which are moved aside.
+
+import ArgumentParser
+import Glibc
+import Primitives
+import SidecarProtocol
+
+struct HostsRestore: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "restore", abstract: "Make this machine the host that mesh hosts backup has written.",
+        discussion: """
+            The machine may have another address. It gets the host's name, keys and data, and starts what that kept. The \
+            command refuses while the original answers at one of its addresses. Never start the original again.
+
+            Exit codes: 0 restored; 1 not so, and nothing has changed here, or restored and not connected yet.
+            """)
+
+    @Argument(help: "The file.", completion: .file()) var file: String
+    @OptionGroup var passphrase: PassphraseOptions
+    @OptionGroup var options: ReportOptions
+
+    func answer() throws -> Answer {
+        let paths = options.place.paths
+        let sealed = try SealedFile(reading: file) { () throws(Complaint) in try passphrase.read(isNew: false)
+        }
+        guard let first = sealed.next() else {
+            throw Complaint(
+                "the passphrase doesn't open \(file)", fix: "try again; if it is right, the file is damaged")
+        }
+        guard let label = try? BackupLabel(canonical: first) else {
+            throw Complaint("\(file) was written by a later version", fix: "install that version of mesh")
+        }
+        try refuse(label, paths)
+        let draft = paths.state + "/.restoring"
+        defer { _ = try? InsideRun.run(["rm", "-rf", "--", draft]) }
+        try unpack(sealed, into: draft)
+        let aside = try replace(from: draft, paths)
+        var notes = aside.map { ["what was here is in \($0)"] } ?? []
+        notes += try HostsRestore.writeNodeFile(label, paths)
+
+        // A first runner moves this user's node, and so comes before it.
+        _ = try RunnerClient.ofKept(options.place)
+        DomainPart.takeAgain(options.place)
+        let node = try RunningNode(options.place)
+        let isAlone = label.nodeFile.isEmpty
+        let isLinked = try isAlone || node.isLinked(within: 10)
+        if !isAlone, let advice = NodeUnit().enable() { notes.append(advice) }
+        if let advice = Comeback().enable() { notes.append(advice) }
+        return report(label, notes, isLinked: isLinked)
+    }
+
+    private func refuse(_ label: BackupLabel, _ paths: MeshPaths) throws(Complaint) {
+        guard try Instance.all(in: paths).isEmpty, try RunnerClient(paths) == nil,
+            !DomainHosts.couldTakePart(paths)
+        else {
+            throw Complaint(
+                "mesh is in use here; nothing has changed",
+                fix:
+                    "restore it on a machine, or as a user, that runs neither workloads nor mesh-runner, and is in no domain with others"
+            )
+        }
+        guard label.isShared == (paths.domain != paths.state), !label.isShared || geteuid() == 0 else {
+            throw Complaint(
+                label.isShared
+                    ? "one node served all users of \(label.host)"
+                    : "\(label.host) had no node for all users, and this machine has one",
+                fix: "install mesh here in the same way, and restore it as the same user")
+        }
+        guard let place = try OriginalHost.place(of: label) else { return }
+        throw Complaint(
+            "\(label.host) still runs, at \(place), and two hosts mustn't have the same keys; nothing has changed",
+            fix: "switch it off first, or add this machine as a further host: mesh invite")
+    }
+
+    private func unpack(_ sealed: SealedFile, into draft: String) throws(Complaint) {
+        if FileStatus(draft) != nil { _ = try InsideRun.run(["rm", "-rf", "--", draft]) }
+        try KeyFiles.makeFolder(options.place.paths.state)
+        try KeyFiles.makeFolder(draft)
+        let script = """
+            tar --extract --numeric-owner --preserve-permissions --acls --xattrs --xattrs-include='*' --ignore-zeros \
+                --no-overwrite-dir --file - --directory "$1" && sync -f "$1"
+            """
+        let pipe = ToolRun.Pipe(STDIN_FILENO) { [file] (pipe) throws(Complaint) in
+            while let piece = sealed.next() {
+                // Where tar has ended, it says why.
+                guard !piece.isEmpty, writeAll(pipe, piece) else { return }
+            }
+            throw Complaint(
+                "\(file) is damaged, or cut short; nothing has changed", fix: "use another copy of it")
+        }
+        let run = try InsideRun.run(["--only", draft, "sh", "-c", script, "sh", draft], through: pipe)
+        guard run.hasSucceeded else {
+            throw Complaint(
+                "\(file) can't be unpacked: \(ImageTrouble.lastWords(run.complaints)); nothing has changed",
+                fix: "look whether the disk of \(options.place.paths.state) has room")
+        }
+    }
+
+    /// - Returns: the folder with what was here; nil where there was nothing.
+    private func replace(from draft: String, _ paths: MeshPaths) throws(Complaint) -> String? {
+        // The node's user may have another number on this machine.
+        if paths.domain != paths.state, let owner = FileStatus(paths.domain)?.owner {
+            _ = try ToolRun.run(["chown", "-hR", "\(owner):", "--", draft + "/system"])
+        }
+        DomainChange.endNode(paths)
+        let aside = "\(paths.state)/host.replaced-\(KeyFiles.now().seconds)"
+        let names = entries(of: draft)
+        for name in Set(names + ["trust", "issuer", "policy", "node"])
+        where FileStatus("\(paths.state)/\(name)") != nil {
+            try KeyFiles.makeFolder(aside)
+            try KeyFiles.move("\(paths.state)/\(name)", "\(aside)/\(name)")
+        }
+        for name in names { try KeyFiles.move("\(draft)/\(name)", "\(paths.state)/\(name)") }
+        // One that the system has started again meanwhile has read the former files.
+        DomainChange.endNode(paths)
+        return FileStatus(aside) == nil ? nil : aside
+    }
+
+    /// The node listens at all addresses of this machine, where it was bound to one of the original's.
+    private static func writeNodeFile(_ label: BackupLabel, _ paths: MeshPaths) throws(Complaint) -> [String]
+    {
+        guard !label.nodeFile.isEmpty else { return [] }
+        let file = paths.nodeConfigurationFile
+        if FileStatus(paths.config) == nil { try KeyFiles.makeFolder(paths.config) }
+        try KeyFiles.replace(file, label.nodeFile)
+        let old = try NodeFile.configuration(file)
+        var new = old
+        new.listen = []
+        for text in old.listen {
+            guard let (host, port) = try? ConfigurationGrammar.hostAndPort(text, fix: "") else { continue }
+            let isKept = ["::", "0.0.0.0", "::1"].contains(host) || host.hasPrefix("127.")
+            let next = isKept ? text : (try? ListeningPort.free(port)) ?? text
+            if !new.listen.contains(next) { new.listen.append(next) }
+        }
+        if new != old {
+            let text = NodeFile.changed(String(decoding: label.nodeFile, as: UTF8.self), from: old, to: new)
+            try KeyFiles.replace(file, Array(text.utf8))
+        }
+        return old.advertise.isEmpty ? [] : ["look whether advertise in \(file) is right for this machine"]
+    }
+
+    private func report(_ label: BackupLabel, _ notes: [String], isLinked: Bool) -> Answer {
+        let (made, domain) = (WallClock.rfc3339(Int(label.made.seconds)), label.identity.bundle.trustDomain)
+        let facts: JSON = .object([
+            "host": .text(label.host), "trust_domain": .text(domain), "made": .text(made),
+            "connected": .bool(isLinked),
+        ])
+        let lines =
+            ["this machine is \(label.host) in \(domain), as of \(made); never start the original again"]
+            + notes
+        let warning =
+            "mesh: no other host answers yet; if \(label.host) was removed meanwhile, or its certificate has ended, it comes"
+            + " back by a new code, and mesh join --leave\n"
+        return Answer(
+            text: options.json ? "\(facts)\n" : lines.map { Table.visible($0) + "\n" }.joined(),
+            exitCode: isLinked ? 0 : 1, warning: isLinked ? "" : warning)
+    }
+}

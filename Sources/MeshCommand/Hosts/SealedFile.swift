@@ -1,0 +1,110 @@
+// A file that `PassphraseSeal` has written, and the passphrase as a person gives it.
+
+import ArgumentParser
+import Glibc
+import SidecarProtocol
+
+struct PassphraseOptions: ParsableArguments {
+    @Option(
+        help: "A file whose first line is the passphrase; without it, it is asked for.", completion: .file())
+    var passphraseFile: String?
+
+    static let lengthMinimum = 12
+
+    /// - Parameter isNew: it is asked for twice, and mustn't be short.
+    func read(isNew: Bool) throws(Complaint) -> [UInt8] {
+        let passphrase: [UInt8]
+        if let passphraseFile {
+            passphrase = Array(
+                try FileContent.read(passphraseFile, atMost: 4096).prefix { $0 != 10 && $0 != 13 })
+        } else {
+            guard isatty(STDIN_FILENO) == 1 else {
+                throw Complaint(
+                    "there is no terminal to ask for the passphrase", fix: "add --passphrase-file FILE",
+                    exitCode: 64)
+            }
+            passphrase = PassphraseOptions.ask("Passphrase: ")
+            guard !isNew || passphrase == PassphraseOptions.ask("The same again: ") else {
+                throw Complaint("the two passphrases differ", fix: "try again")
+            }
+        }
+        guard passphrase.count >= (isNew ? PassphraseOptions.lengthMinimum : 1) else {
+            throw Complaint(
+                "the passphrase has \(passphrase.count) bytes, and protects all keys of the host",
+                fix: "use \(PassphraseOptions.lengthMinimum) or more", exitCode: 64)
+        }
+        return passphrase
+    }
+
+    private static func ask(_ question: String) -> [UInt8] {
+        getpass(question).map { Array(UnsafeRawBufferPointer(start: $0, count: strlen($0))) } ?? []
+    }
+}
+
+final class SealedFile {
+    private let path: String
+    private let descriptor: Int32
+    private var seal: PassphraseSeal
+
+    /// Makes a new file, for its owner alone.
+    init(creating path: String, passphrase: [UInt8]) throws(Complaint) {
+        let salt = try KeyFiles.random().withUnsafeBytes { Array($0.prefix(PassphraseSeal.saltByteCount)) }
+        seal = try SealedFile.seal(PassphraseSeal.header(salt: salt), passphrase)
+        try KeyFiles.create(path, seal.header)
+        self.path = path
+        descriptor = open(path, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW)
+    }
+
+    init(reading path: String, passphrase: () throws(Complaint) -> [UInt8]) throws(Complaint) {
+        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else {
+            throw Complaint("\(path) can't be read: \(errorText(errno))", fix: "check its name")
+        }
+        do {
+            let header = SealedFile.read(descriptor, PassphraseSeal.headerByteCount)
+            guard PassphraseSeal.isHeader(header) else {
+                throw Complaint("\(path) is no backup of a host", fix: "name a file of mesh hosts backup")
+            }
+            seal = try SealedFile.seal(header, try passphrase())
+        } catch {
+            close(descriptor)
+            throw error as? Complaint ?? Complaint("\(error)", fix: "try again")
+        }
+        (self.path, self.descriptor) = (path, descriptor)
+    }
+
+    deinit { if descriptor >= 0 { close(descriptor) } }
+
+    private static func seal(_ header: [UInt8], _ passphrase: [UInt8]) throws(Complaint) -> PassphraseSeal {
+        guard let seal = PassphraseSeal(header: header, passphrase: passphrase) else {
+            throw Complaint("no key can be made of the passphrase", fix: "free 64 MiB of memory")
+        }
+        return seal
+    }
+
+    /// An empty piece is the last one, and waits until all is on the disk.
+    func write(_ piece: [UInt8]) throws(Complaint) {
+        guard writeAll(descriptor, seal.seal(piece)), !piece.isEmpty || fsync(descriptor) == 0 else {
+            throw Complaint("\(path) can't be written: \(errorText(errno))", fix: "make room on that disk")
+        }
+    }
+
+    /// Empty at the end; nil where the passphrase is another, or the file is damaged.
+    func next() -> [UInt8]? {
+        PassphraseSeal.length(SealedFile.read(descriptor, 4)).flatMap {
+            seal.open(SealedFile.read(descriptor, $0))
+        }
+    }
+
+    /// Fewer bytes only at the end, or after an error.
+    static func read(_ descriptor: Int32, _ count: Int) -> [UInt8] {
+        [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
+            while filled < count {
+                let more = Glibc.read(descriptor, buffer.baseAddress! + filled, count - filled)
+                if more < 0, errno == EINTR { continue }
+                guard more > 0 else { return }
+                filled += more
+            }
+        }
+    }
+}

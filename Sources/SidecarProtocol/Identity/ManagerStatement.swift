@@ -1,0 +1,105 @@
+// One signed change of a domain's managers: the hosts that have a root of their own.
+//
+// A statement can be checked by itself, so that a host which was off takes those that it has missed in any order.
+// `ManagerRoster` decides which statements stand.
+
+import Primitives
+
+package struct ManagerStatement: Hashable, Sendable {
+    package enum Kind: UInt64, Hashable, Sendable {
+        /// The host is a manager, and its root is trusted.
+        case admission = 1
+        /// The host may take over once no manager answers. Until then its root has no right.
+        case standby = 2
+        /// The host takes over. Its own root signs this.
+        case takeover = 3
+        /// The root has ended. It still certifies the keys in `kept`, and nothing else.
+        case removal = 4
+    }
+
+    package let kind: Kind
+    /// The root that the statement is about.
+    package let root: Certificate
+    /// The name of the root's host, and the key id of that host's issuer.
+    package let host: String
+    package let hostKeyID: [UInt8]
+    /// Of a removal: the ids of the keys and of the statements that stay valid.
+    package let kept: Set<[UInt8]>
+    /// The key id of the root that signed it.
+    package let signer: [UInt8]
+    /// The key id of `root`.
+    package let subject: [UInt8]
+    package let id: [UInt8]
+    package let encoded: [UInt8]
+    private let signed: SignedBytes
+
+    private enum Key {
+        static let kind: UInt64 = 2
+        static let root: UInt64 = 3
+        static let host: UInt64 = 4
+        static let hostKeyID: UInt64 = 5
+        static let signer: UInt64 = 6
+        static let kept: UInt64 = 7
+    }
+
+    package init(
+        _ kind: Kind, root: Certificate, host: String, hostKeyID: [UInt8], kept: Set<[UInt8]> = [],
+        signedBy key: SigningKeyPair
+    ) throws(CertificateError) {
+        var written = VersionedFields()
+        written.known[Key.kind] = .unsigned(kind.rawValue)
+        written.known[Key.root] = .bytes(root.encoded)
+        written.known[Key.host] = .text(host)
+        written.known[Key.hostKeyID] = .bytes(hostKeyID)
+        written.known[Key.signer] = .bytes(key.publicKey.keyID)
+        written.known[Key.kept] = .bytes(kept.sorted { $0.lexicographicallyPrecedes($1) }.flatMap { $0 })
+        let signed = SignedBytes(body: written.encoded(), context: .managerStatement, signedBy: key)
+        try self.init(canonical: signed.encoded())
+    }
+
+    /// Checks the form alone, and no signature.
+    package init(canonical bytes: [UInt8]) throws(CertificateError) {
+        guard bytes.count <= Limits.managerStatementBytesMaximum else { throw .tooLong(bytes.count) }
+        do { signed = try SignedBytes(canonical: bytes) } catch { throw CertificateError(error) }
+        let fields: CBORFields
+        do {
+            fields = try VersionedFields(canonical: signed.body, of: "statement", keys: Key.kind...Key.kept)
+                .known
+        } catch { throw CertificateError(error) }
+        let (rootBytes, keptBytes, number): ([UInt8], [UInt8], UInt64)
+        do {
+            number = try fields.unsigned(Key.kind, "kind")
+            rootBytes = try fields.bytes(Key.root, "root")
+            host = try fields.text(Key.host, "host")
+            hostKeyID = try fields.bytes(Key.hostKeyID, "host's key id", count: 16)
+            signer = try fields.bytes(Key.signer, "signer", count: 16)
+            keptBytes = try fields.bytes(Key.kept, "kept keys")
+        } catch { throw CertificateError(error) }
+        root = try Certificate(canonical: rootBytes)
+        guard let kind = Kind(rawValue: number), root.kind == .root, WorkloadName.isLabel(host),
+            keptBytes.count % 16 == 0, kind == .removal || keptBytes.isEmpty
+        else { throw .invalid(field: "statement") }
+        self.kind = kind
+        kept = Set(stride(from: 0, to: keptBytes.count, by: 16).map { Array(keptBytes[$0..<($0 + 16)]) })
+        subject = root.signingKey.keyID
+        id = Array(SHA256.hash(signed.body).prefix(16))
+        encoded = bytes
+    }
+
+    func isSigned(by key: SigningPublicKey) -> Bool {
+        signed.isValid(context: .managerStatement, signedBy: key) && root.isSigned(by: root.signingKey)
+    }
+
+    /// Whether it makes its root a trusted one.
+    var admits: Bool { kind == .admission || kind == .takeover }
+
+    /// 80 bits of the root's hash. A person carries them to the other hosts to confirm a takeover.
+    package var code: String { subject.prefix(10).hex }
+}
+
+extension Limits {
+    /// One statement fits into a record between nodes.
+    package static let managerStatementBytesMaximum = 4_000
+    /// Keys and statements that one removal keeps.
+    package static let managerKeptMaximum = 200
+}

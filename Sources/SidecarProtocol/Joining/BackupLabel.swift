@@ -1,0 +1,46 @@
+// The first piece of a host's backup: which host it is, and all that it takes to look whether that host still runs.
+// The pieces after it are a tar archive of the state folder.
+
+import Primitives
+
+package struct BackupLabel: Hashable, Sendable {
+    package var made: WallTime
+    package var identity: TrustGrant
+    /// Where the host's node listened.
+    package var endpoints: [Endpoint]
+    /// Its node.yaml; empty where it had none.
+    package var nodeFile: [UInt8]
+    /// Whether one node served all of its users.
+    package var isShared: Bool
+
+    package init(
+        made: WallTime, identity: TrustGrant, endpoints: [Endpoint], nodeFile: [UInt8], isShared: Bool
+    ) {
+        (self.made, self.identity, self.endpoints) = (made, identity, endpoints)
+        (self.nodeFile, self.isShared) = (nodeFile, isShared)
+    }
+
+    package var host: String { identity.issuer.hostName ?? "?" }
+
+    package func encoded() -> [UInt8] {
+        CBOR.array([
+            .unsigned(1), .unsigned(UInt64(clamping: made.milliseconds)), .bytes(identity.encoded()),
+            .array(endpoints.map { .bytes($0.packed) }), .bytes(nodeFile), .bool(isShared),
+        ]).encoded()
+    }
+
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        let (kind, fields) = try MessageFields.read(bytes, of: "label of a backup")
+        let time = try fields.unsigned(0, "time")
+        let grant = try fields.bytes(1, "identity", maximum: Limits.trustGrantBytesMaximum)
+        guard kind == 1, time <= Limits.wallTimeMaximum, let identity = try? TrustGrant(canonical: grant)
+        else {
+            throw .unexpected(field: "label of a backup")
+        }
+        self.init(
+            made: WallTime(milliseconds: Int64(time)), identity: identity,
+            endpoints: try Endpoint.list(try fields.item(2, "endpoints")),
+            nodeFile: try fields.bytes(3, "node.yaml", maximum: Limits.configurationBytesMaximum),
+            isShared: try fields.item(4, "kind of node") == .bool(true))
+    }
+}
