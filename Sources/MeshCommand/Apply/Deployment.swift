@@ -84,6 +84,9 @@ struct Deployment {
                     + " for any host to run it"
                 : "note: this host's operator's key isn't for \(names.map(\.description).joined(separator: ", ")),"
                     + " which it keeps alone")
+        if domain.key == nil, let wayOut = (try? DomainManagers(domain.runner.paths))?.wayOut {
+            notes.append("note: \(wayOut)")
+        }
     }
 
     private func step(

@@ -111,6 +111,11 @@ struct RootFolder {
     let path: String
 
     var rootKeyFile: String { path + "/root.key" }
+    /// The trust folder of a manager that joined has its root under another name.
+    var signingKeyFile: String {
+        let later = path + "/manager.key"
+        return FileStatus(rootKeyFile) == nil && FileStatus(later) != nil ? later : rootKeyFile
+    }
     var bundleFile: String { path + "/bundle" }
     var discoveryKeyFile: String { path + "/discovery.key" }
 

@@ -59,7 +59,7 @@ struct TrustPolicyKey: Verb {
     private func rootKey(_ files: TrustFiles, _ paths: MeshPaths) throws(Complaint) -> SigningKeyPair? {
         let path: String
         if let folder {
-            path = RootFolder(path: folder).rootKeyFile
+            path = RootFolder(path: folder).signingKeyFile
         } else if files.hasRootKey {
             path = paths.rootKeyFile
         } else {

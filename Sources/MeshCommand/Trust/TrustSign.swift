@@ -31,10 +31,10 @@ struct TrustSign: Verb {
     func answer() throws -> Answer {
         let root = RootFolder(path: folder)
         let bundle = try root.bundle()
-        let key = SigningKeyPair(seed: try KeyFiles.key(root.rootKeyFile))
+        let key = SigningKeyPair(seed: try KeyFiles.key(root.signingKeyFile))
         guard bundle.roster.isActive(key.publicKey.keyID) else {
             throw Complaint(
-                "\(root.rootKeyFile) isn't a root of \(root.bundleFile)", fix: "restore the folder")
+                "\(root.signingKeyFile) isn't a root of \(root.bundleFile)", fix: "restore the folder")
         }
         let bytes = try FileContent.read(request, atMost: Limits.certificateBytesMaximum + 1)
         if let wish = try? PolicyKeyRequest(canonical: bytes) { return try sign(wish, bundle, key) }

@@ -64,9 +64,11 @@ struct ManagerTests {
             #expect(try await page("web", from: d) == "from c")
             _ = try await web.end()
 
-            // A copy of the lost host's root signs a policy key for d, which nobody takes.
+            // A copy of the lost host's root certifies no policy key for d, and b's root does.
             let stolen = try await d.mesh("trust", "policy-key", "--root", a.mesh.state + "/trust")
             #expect(!stolen.isSuccess && stolen.error.contains("isn't a root"), "\(stolen)")
+            try await d.does(["trust", "policy-key", "--root", b.mesh.state + "/trust"])
+            try await d.does(["unlock", "w9"])
         }
     }
 
@@ -259,6 +261,58 @@ struct ManagerTests {
                 try await c.does(["ps", "--wide", "--json"]).contains("rack")
             }
             try await isOperated(c, by: b)
+        }
+    }
+
+    @Test(
+        "hosts of both releases keep their flows when the first host is removed, and follow the other manager",
+        .enabled(
+            if: hasRelease && ReleasedTests.isThere, "no release is there: name its folder in MESH_RELEASED"))
+    func mixed() async throws {
+        try await LocalNetwork.with("a", "b", "c", "d") { hosts in
+            let (a, b, c, d) = (hosts[0], hosts[1], hosts[2], hosts[3])
+            var folders: [String: String] = [:]
+            for (host, archive) in [(c, Self.release), (d, ReleasedTests.release + "/bin.tar.xz")] {
+                let folder = host.mesh.makeFolder("released")
+                try await host.succeed(["tar", "-xf", archive, "-C", folder])
+                folders[host.name] = folder
+            }
+            func old(_ host: Host, _ words: String...) async throws -> String {
+                let outcome = try await host.start([folders[host.name]! + "/mesh"] + words, as: words[0])
+                    .outcome()
+                try #require(outcome.isSuccess, "\(outcome)")
+                return outcome.output
+            }
+            let code = try await a.invite("--managers", "--hosts", "2")
+            try await b.does(["join", "--host", "b", code])
+            _ = try await old(c, "join", "--host", "c", code)
+            let (request, grant) = (d.mesh.work + "/request", d.mesh.work + "/grant")
+            _ = try await old(d, "trust", "request", "--host", "d", "--out", request)
+            try await a.does(["trust", "sign", request, "--root", a.mesh.state + "/trust", "--out", grant])
+            _ = try await old(d, "trust", "install", grant)
+            try d.meet("listen: [\"10.79.0.4:7400\"]\nseeds: [\"10.79.0.2:7400\"]\n")
+
+            let server = try b.launch(
+                "echo", ["--serve", "8080", "--accept", "client"], try b.mesh.python("echo.py", Self.echo))
+            try await server.listens(on: 8080)
+            let clients = try [c, d].map { host in
+                try host.start(
+                    [folders[host.name]! + "/mesh-launch", "--name", "client", "--call", "echo", "--"]
+                        + (try host.mesh.python("client.py", Self.client)), as: "client")
+            }
+            for client in clients { try await client.says("connected") }
+            let first = try await a.ownName()
+            await a.stopHard()
+            try await b.does(["hosts", "remove", first])
+            try await b.does(["apply", try b.sleeper("w1", "hosts: [c]")])
+            try await b.does(["lock", "w9", "--ttl", "5m"])
+            for (host, client) in zip([c, d], clients) {
+                try await eventually("the lock on \(host.name)") {
+                    try await old(host, "policy", "show").contains("w9")
+                }
+                let count = client.output.count
+                try await eventually("further answers: \(client.error)") { client.output.count > count + 3 }
+            }
         }
     }
 
