@@ -11,6 +11,7 @@ package enum MeshProcess {
         if CommandLine.arguments.count == 3, CommandLine.arguments[1] == BlobServer.verb {
             BlobServer.run(CommandLine.arguments[2])
         }
+        VolumeProcesses.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         do {
             if let complaint = WrongVerb.complaint(CommandLine.arguments.dropFirst()) { throw complaint }
             var command = try Mesh.parseAsRoot()

@@ -18,7 +18,9 @@ extension HostPlacer {
             return .condition(condition)
         }
         for volume in wish.volumes.sorted() where !host.volumes.contains(volume) {
-            let there = (others + [sheet]).filter { $0.volumes.contains(volume) }
+            let there = (others + [sheet]).filter {
+                $0.volumes.contains(volume) || !$0.details.copies(of: [volume]).isEmpty
+            }
             if !there.isEmpty { return .volume(volume, on: there.map(\.host).sorted()) }
         }
         return nil

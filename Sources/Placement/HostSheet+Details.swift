@@ -1,5 +1,5 @@
-// What a host says of itself for people who look, and for `mesh`, which decides by it where data lies. No other host takes
-// or leaves work by it.
+// What a host says of itself for people who look, and for `mesh`, which decides by it where data lies. Other hosts go by the
+// copies alone: none begins with an empty volume while a copy of it exists.
 
 import Primitives
 import SidecarProtocol
@@ -12,17 +12,32 @@ extension HostSheet {
         package var operates: [String] = []
         /// Workloads that the host keeps for itself alone.
         package var own: Set<WorkloadName> = []
+        /// The epochs of its volumes, and the copies that it keeps of other hosts' volumes.
+        package var volumeRecords: [VolumeRecord] = []
+        /// Whether it can send and keep copies of volumes; hosts of earlier releases can't.
+        package var copiesVolumes = false
 
         package init() {}
+
+        /// Its copies that hold any of these volumes.
+        package func copies(of volumes: [String]) -> [VolumeRecord] {
+            volumeRecords.filter { $0.isCopy && $0.volumes.contains(where: volumes.contains) }
+        }
+
+        /// Of a volume that lies here; nil where no order has given it one.
+        package func record(of volume: String) -> VolumeRecord? {
+            volumeRecords.first { !$0.isCopy && $0.volumes == [volume] }
+        }
 
         private enum Key {
             static let volumeTimes: UInt64 = 80
             static let operates: UInt64 = 82
             static let own: UInt64 = 84
+            static let volumeRecords: UInt64 = 120
         }
 
         /// Passed over by hosts that don't know them.
-        static let keys: Set<UInt64> = [Key.volumeTimes, Key.operates, Key.own]
+        static let keys: Set<UInt64> = [Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords]
 
         func write(into fields: inout CBORFields) {
             if !volumeTimes.isEmpty {
@@ -31,6 +46,7 @@ extension HostSheet {
                         .array([.text($0.key), .unsigned($0.value)])
                     })
             }
+            if copiesVolumes { fields[Key.volumeRecords] = .array(volumeRecords.map(\.item)) }
             if !operates.isEmpty { fields[Key.operates] = .array(operates.map { .text($0) }) }
             if !own.isEmpty {
                 fields[Key.own] = .array(
@@ -44,6 +60,10 @@ extension HostSheet {
                     case .unsigned(let time) = parts[1]
                 else { throw .unexpected(field: "volume times") }
                 volumeTimes[volume] = time
+            }
+            copiesVolumes = fields[Key.volumeRecords] != nil
+            for item in try Details.items(Key.volumeRecords, fields) {
+                volumeRecords.append(try VolumeRecord(item))
             }
             if fields[Key.operates] != nil { operates = try fields.texts(Key.operates, "operated names") }
             for item in try Details.items(Key.own, fields) {

@@ -57,6 +57,7 @@ final class Runner {
     private var clients = 0
     var instances: InstanceSearch
     var volumeUses: VolumeUses
+    private var volumeAgent = VolumeAgentProcess()
     var reloads: [Slot: Reload] = [:]
     var fetches: [WorkloadName: ImageFetch] = [:]
     private var checks: [CheckName: (check: RunningCheck, tokens: [UInt64])] = [:]
@@ -113,6 +114,7 @@ final class Runner {
                 carryOut(keeper.close(at: Runner.now()))
             }
             killLateEndings(at: Runner.now())
+            volumeAgent.tend(placing?.placer, launch, at: Runner.now())
             if isEnding || isClosing && !keeper.kept.values.contains(where: \.phase.isEnding) { return }
             if isIdle(at: Runner.now()) { return }
             let count = mesh_epoll_wait(epoll, &tokens, 64, timeout())

@@ -27,3 +27,4 @@
 #include "standing.h"
 #include "state.h"
 #include "userland_stack.h"
+#include "volumes.h"

@@ -17,7 +17,8 @@ enum VolumeFilling {
         let place = mesh_open_inside(root, target, Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
         defer { if place >= 0 { close(place) } }
         if place >= 0, let path = ImageTree.path(of: place) { try copy(path, to: draft) }
-        guard rename(draft, folder) < 0 else { return }
+        // Another workload may have mounted the volume meanwhile, though it is still empty.
+        guard mesh_rename_new(draft, folder) < 0 else { return }
         let code = errno
         Folders.remove(draft)
         guard code == EEXIST || code == ENOTEMPTY else {

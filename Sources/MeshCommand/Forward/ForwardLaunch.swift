@@ -16,10 +16,9 @@ struct ForwardLaunch {
 
     /// Starts it in a process group of its own: what the terminal sends is for `mesh forward`, which sees to its end.
     init(as name: WorkloadName, calling ports: [ForwardedPort], in paths: MeshPaths) throws(Complaint) {
-        let folder = ForwardLaunch.folder
-        var words = ["\(folder)/mesh-launch", "--name", name.description, "--join", "--forward"]
+        var words = ["--name", name.description, "--join", "--forward"]
         for call in Set(ports.map { "\($0.callee):\($0.calleePort)" }).sorted() { words += ["--call", call] }
-        lines = ports.enumerated().map { index, port in
+        let lines: [(port: ForwardedPort, line: Publication)] = ports.enumerated().map { index, port in
             // A listener that is no port of the host needs a number all the same.
             let number = ServicePort(port.port ?? UInt16(index + 1), .tcp)
             return (
@@ -28,6 +27,15 @@ struct ForwardLaunch {
             )
         }
         for (_, line) in lines { words += ["--publish", line.text] }
+        try self.init(words, lines: lines, in: paths)
+    }
+
+    /// Any launch that says on its standard input when it is ready, and ends with that channel.
+    init(_ options: [String], lines: [(port: ForwardedPort, line: Publication)] = [], in paths: MeshPaths)
+        throws(Complaint)
+    {
+        self.lines = lines
+        let words = ["\(ForwardLaunch.folder)/mesh-launch"] + options
         var ends: [Int32] = [-1, -1]
         var pipe: [Int32] = [-1, -1]
         let type = Int32(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue)

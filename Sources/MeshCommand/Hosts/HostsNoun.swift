@@ -134,13 +134,14 @@ struct HostsRemove: Verb {
         }.joined()
         answer.warning += HostsRemove.notes(
             left, doubtful + (try StandingOrders.strangeKeys(paths, besides: removal.hosts)))
+        let work = LostHome.afterRemoval(of: host.name, paths)
         guard !options.json else {
             answer.warning += notes
             return answer
         }
         return Answer(
             text: "host \(host.name) is removed: its programs reach nobody, and nobody reaches them\n"
-                + answer.text + notes, exitCode: answer.exitCode, warning: answer.warning)
+                + answer.text + notes + work, exitCode: answer.exitCode, warning: answer.warning)
     }
 
     /// - Parameter doubtful: keys that several hosts call their own, or none.

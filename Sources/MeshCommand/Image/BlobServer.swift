@@ -16,7 +16,7 @@ enum BlobServer {
     private static let connectionsMaximum = 32
 
     static func run(_ folder: String) -> Never {
-        let listener = listen()
+        let listener = listen(on: port)
         guard listener >= 0 else {
             StandardError.write("port \(port) can't be served: \(errorText(errno))\n")
             exit(1)
@@ -43,7 +43,8 @@ enum BlobServer {
         }
     }
 
-    private static func listen() -> Int32 {
+    /// - Returns: -1 with errno where the port can't be had.
+    static func listen(on port: UInt16) -> Int32 {
         let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
         var on: Int32 = 1
         setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, socklen_t(MemoryLayout<Int32>.size))

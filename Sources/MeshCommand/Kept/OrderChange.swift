@@ -110,7 +110,7 @@ enum OrderChange {
             try hosts.send(try hosts.order(of: name.door, former: true)?.subject ?? .remove(name.door))
         }
         // One that must never run twice goes back where it is.
-        wish.place.home = current.place.home
+        (wish.place.home, wish.place.data.epoch) = (current.place.home, current.place.data.epoch)
         try hosts.send(.run(wish, isStopped: false, turn: turn))
         return true
     }

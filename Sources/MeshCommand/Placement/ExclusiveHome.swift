@@ -17,6 +17,7 @@ enum ExclusiveHome {
     static func settle(_ wish: inout Wish, former: Wish?, _ hosts: DomainHosts) throws {
         guard isNeeded(by: wish) else { return }
         wish.place.isExclusive = true
+        wish.place.data.epoch = former?.place.data.epoch ?? 0
         let all = try hosts.all()
         let other = former == nil ? all.first { $0.sheet.details.own.contains(wish.workload) } : nil
         if let other {
@@ -58,15 +59,22 @@ enum ExclusiveHome {
             let isKnown = (all.map(\.sheet.host) + copies.map(\.host)).contains(former)
             guard former.isEmpty || isKnown else { return former }
             guard let newest = copies.first else { return nil }
-            let equal = copies.filter { $0.usedAt == newest.usedAt }
+            if let held = newest.held {
+                throw Complaint(
+                    "the newest data of \(wish.workload) is a copy on \(newest.host), which is \(held.age) old",
+                    fix:
+                        "use it there by mesh volume restore \(held.volumes[0]), or discard it by mesh volume remove"
+                )
+            }
+            let equal = copies.filter { $0.held == nil && $0.usedAt == newest.usedAt }
             if let fit = equal.first(where: { !barred.contains($0.host) }) { return fit.host }
             // A copy that was just restored is told within a second.
             guard monotonicMilliseconds() - begin < 3_000 else {
                 throw Complaint(
                     "the data of \(wish.workload) is on \(newest.host), where its file doesn't let it run",
                     fix:
-                        "let it, or take the data along: mesh stop, mesh volume backup there, and mesh volume"
-                        + " restore on the other host")
+                        "let it, take the data along by mesh volume move \(wish.volumes[0]) HOST, and change the file then"
+                )
             }
             usleep(100_000)
         }
@@ -108,9 +116,11 @@ enum ExclusiveHome {
 
     /// Gives what runs only there another host; what no other can have stays.
     static func empty(_ host: String, _ hosts: DomainHosts) throws {
+        try GroupMove.empty(host, hosts)
         for name in try HostDuty.claims(of: host, hosts) {
             guard let order = try hosts.order(of: name),
                 case .run(var wish, let isStopped, let turn) = order.subject, wish.place.home == host,
+                wish.volumes.isEmpty,
                 let home = try? choose(for: wish, after: host, hosts, but: [host]), home != host
             else { continue }
             wish.place.home = home

@@ -35,9 +35,9 @@ struct Drain: Verb {
             told with the reasons. What must never run twice ends there first, and goes nowhere while the host doesn't \
             answer, unless --off says that it is off.
 
-            What has its data there waits, and is named with the age of any other copy. It begins without its newest data \
-            only where you name it: --accept-age 30m shop/db with a copy that is no older, --empty shop/db with none. Its old \
-            host keeps what it has.
+            Services with volumes move with their data. With --off they start with their newest copies, whose ages are told. \
+            One without such a copy waits, and begins only where you name it: --accept-age 30m shop/db with an older copy, \
+            --empty shop/db with none. Its old host keeps what it has.
 
             Exit codes: 0 nothing runs there any more; 1 something does.
             """)
@@ -138,21 +138,23 @@ struct Drain: Verb {
         let pairs = stride(from: 0, to: accepted.count, by: 2).map {
             (age: accepted[$0], workload: accepted[$0 + 1])
         }
-        let begun = try LostHome(host, empty: empties, accepted: pairs, hosts).carryOut(hosts)
+        let (begun, failures) = try LostHome(host, empty: empties, accepted: pairs, hosts).carryOut(hosts)
+        let exitCode: Int32 = failures.isEmpty ? 0 : 1
         if let sheet {
             try hosts.send(.host(host, duty: PlacementOrder.removedDuty, labels: sheet.labels))
         }
         let waiting = try WaitingWork.all(hosts).filter { $0.home == host }
         guard !options.json else {
             let facts: JSON = .object([
-                "host": .text(host), "duty": .text("off"), "done": .bool(true),
+                "host": .text(host), "duty": .text("off"), "done": .bool(failures.isEmpty),
                 "begun": .list(begun.map { .text($0) }), "waiting": .list(waiting.map(\.json)),
             ])
-            return Answer(text: "\(facts)\n")
+            return Answer(text: "\(facts)\n", exitCode: exitCode, warning: failures)
         }
         return Answer(
             text: Table.visible("\(host): off; once it is back, mesh uncordon has it take work again") + "\n"
-                + begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined())
+                + begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined(),
+            exitCode: exitCode, warning: failures)
     }
 }
 
@@ -209,12 +211,17 @@ enum HostDuty {
     /// Until the host itself says so, or doesn't answer.
     static func set(_ name: String, _ duty: HostSheet.Duty, _ options: ReportOptions) throws -> Answer {
         let hosts = try DomainHosts.needed(options.place)
-        try hosts.send(.host(name, duty: duty.rawValue, labels: try sheet(of: name, hosts).labels))
-        for _ in 0..<500 {
-            if try sheet(of: name, hosts).duty == duty { break }
-            usleep(10_000)
+        // One that was given up while it was only cut off takes part again by this order.
+        let former = try hosts.placed().formerHosts.compactMap { try? HostSheet(canonical: $0) }.first {
+            $0.host == name
         }
-        let isDone = try sheet(of: name, hosts).duty == duty
+        try hosts.send(
+            .host(name, duty: duty.rawValue, labels: try (former ?? sheet(of: name, hosts)).labels))
+        var isDone = false
+        for _ in 0..<500 where !isDone {
+            isDone = try hosts.all().contains { $0.sheet.host == name && $0.sheet.duty == duty }
+            if !isDone { usleep(10_000) }
+        }
         let text = isDone ? duty.rawValue : "doesn't answer, and hears of it once it does"
         return options.json
             ? Answer(

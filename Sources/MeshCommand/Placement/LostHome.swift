@@ -1,14 +1,15 @@
-// `mesh drain HOST --off`: what ran there alone begins elsewhere, as far as its data is there, or a person goes without it.
+// `mesh drain HOST --off` and `mesh hosts remove HOST`: what ran there alone begins elsewhere, as far as its data is there, or a person goes without it.
 
 import Placement
 import SidecarProtocol
 
 struct LostHome {
     private struct Move {
-        var wish: Wish
-        let isStopped: Bool
-        let turn: UInt64
+        let group: VolumeGroup
+        let home: String
         let says: String
+        /// The copy that becomes the volumes there.
+        var held: VolumeRecord?
     }
 
     private var moves: [Move] = []
@@ -35,30 +36,24 @@ struct LostHome {
             }
             return name.workload
         }
-        for work in works {
-            guard case .run(var wish, let isStopped, let turn)? = try hosts.order(of: work.workload)?.subject
-            else {
+        for group in try hosts.groups(where: works.contains) {
+            let wish = group.members[0].wish
+            guard !group.volumes.isEmpty else {
+                guard let free = try? ExclusiveHome.free(for: wish, all) else { continue }
+                moves.append(Move(group: group, home: free, says: "begins"))
                 continue
             }
-            let place = typed.firstIndex(of: work.workload)
-            var says = "begins"
-            if work.volumes.isEmpty {
-                guard let free = try? ExclusiveHome.free(for: wish, all) else { continue }
-                wish.place.home = free
-            } else {
-                let copies = try hosts.copies(of: work.volumes, home: host, list)
+            let copies = try hosts.copies(of: group.volumes, home: host, list)
+            if let copy = copies.successor(of: host, isCopied: group.copies > 1) {
+                let says =
+                    "begins with the newest \(copy.held == nil ? "data" : "copy"), which \(copies.wording(of: copy)),"
+                moves.append(Move(group: group, home: copy.host, says: says, held: copy.held))
+            } else if let place = typed.firstIndex(where: { group.workloads.contains($0.description) }) {
+                let age = place < empty.count ? nil : accepted[place - empty.count].age
                 let copy = copies.living(but: host)
-                if let copy, copies.all.first == copy {
-                    says = "begins with the newest data, which \(copies.wording(of: copy)),"
-                    wish.place.home = copy.host
-                } else if let place {
-                    let age = place < empty.count ? nil : accepted[place - empty.count].age
-                    (wish.place.home, says) = try LostHome.decided(wish, age, copies, copy, host, all)
-                } else {
-                    continue
-                }
+                let (home, says) = try LostHome.decided(wish, age, copies, copy, host, all)
+                moves.append(Move(group: group, home: home, says: says, held: age == nil ? nil : copy?.held))
             }
-            moves.append(Move(wish: wish, isStopped: isStopped, turn: turn, says: says))
         }
     }
 
@@ -94,11 +89,46 @@ struct LostHome {
         return (copy.host, "begins with older data, which \(copies.wording(of: copy)),")
     }
 
-    /// - Returns: a line for each.
-    func carryOut(_ hosts: DomainHosts) throws -> [String] {
-        try moves.map { move in
-            try hosts.send(.run(move.wish, isStopped: move.isStopped, turn: move.turn))
-            return "\(move.wish.workload) \(move.says) on \(move.wish.place.home)"
+    /// One that fails holds up no other.
+    ///
+    /// - Returns: a line for each workload that begins, and the complaints about all others.
+    func carryOut(_ hosts: DomainHosts) -> (begun: [String], failures: String) {
+        var (begun, failures) = ([String](), "")
+        for move in moves {
+            do {
+                if let held = move.held {
+                    let notice =
+                        "\(move.group.title): the copy on \(move.home) is \(held.age) old, and later writes are missing"
+                    StandardError.write(Table.visible("mesh: \(notice)") + "\n")
+                    try Complaint.at(move.home) {
+                        try VolumeLink(to: move.home, hosts.runner.paths).ask(
+                            .adopt(volume: move.group.volumes[0], time: held.time))
+                    }
+                }
+                try move.group.rehome(on: move.home, hosts)
+                begun += move.group.workloads.map { "\($0) \(move.says) on \(move.home)" }
+            } catch {
+                failures +=
+                    Table.visible("mesh: \(move.group.title) doesn't begin: \(Complaint(error))") + "\n"
+            }
+        }
+        return (begun, failures)
+    }
+
+    /// Starts the services of a host that has just been removed.
+    ///
+    /// - Returns: lines about those that begin, and those that wait.
+    static func afterRemoval(of host: String, _ paths: MeshPaths) -> String {
+        guard let hosts = DomainHosts.ofVolumes(paths), hosts.key != nil else { return "" }
+        do {
+            let (begun, failures) = try LostHome(host, empty: [], accepted: [], hosts).carryOut(hosts)
+            StandardError.write(failures)
+            let waiting = try WaitingWork.all(hosts).filter { $0.home == host }
+            return begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined()
+        } catch {
+            StandardError.write(
+                Table.visible("mesh: \(Complaint(error).what); try mesh drain \(host) --off") + "\n")
+            return ""
         }
     }
 }

@@ -1,7 +1,7 @@
-// Where a workload's volumes lie, the newest first: by when each was last in use there. Pure.
+// Where a workload's volumes and their copies lie, the newest first: by epoch, then by when each was last in use. Pure.
 //
-// One that a program uses is as new as that host was heard last. A host of an earlier release doesn't say when a volume was
-// in use; what it has counts as older than all else.
+// A volume that a program uses is as new as that host was heard last. A copy is never newer than the volume that it came
+// from. A host of an earlier release doesn't say when a volume was in use; what it has counts as older than all else.
 
 import Placement
 import Primitives
@@ -21,6 +21,10 @@ struct VolumeCopies {
         let standing: Standing
         /// In seconds since 1970; nil where that isn't known.
         let usedAt: Int?
+        /// Nil for a volume that no order has claimed, such as one that was restored: its time alone decides.
+        var epoch: UInt64?
+        /// Nil for the volumes themselves.
+        var held: VolumeRecord?
     }
 
     let all: [Copy]
@@ -42,26 +46,48 @@ struct VolumeCopies {
                 users.contains(slot.workload) && claim.standing != .completed
             }
             if isUsed, let time = standing == .here ? now : seen[sheet.host] { times.append(time) }
-            return Copy(host: sheet.host, standing: standing, usedAt: times.max())
+            let epoch = here.compactMap { sheet.details.record(of: $0)?.epoch }.max()
+            return Copy(host: sheet.host, standing: standing, usedAt: times.max(), epoch: epoch)
         }
-        let known = hosts.compactMap { copy($0.sheet, $0.isAlive ? .here : .silent) }
-        all = (known + former.compactMap { copy($0, .off) }).sorted { one, other in
-            let times = (one.usedAt ?? 0, other.usedAt ?? 0)
-            if times.0 != times.1 { return times.0 > times.1 }
-            if (one.host == home) != (other.host == home) { return one.host == home }
-            return one.host < other.host
+        let sheets: [(HostSheet, Copy.Standing)] =
+            hosts.map { ($0.sheet, $0.isAlive ? .here : .silent) } + former.map { ($0, .off) }
+        let live = sheets.compactMap(copy)
+        // A copy from before the service had all its volumes can't stand in for them.
+        let needed = volumes.filter { volume in sheets.contains { $0.0.details.record(of: volume) != nil } }
+        let held = sheets.filter { $0.1 != .off }.flatMap { sheet, standing in
+            sheet.details.copies(of: volumes).filter { needed.allSatisfy($0.volumes.contains) }.map {
+                Copy(
+                    host: sheet.host, standing: standing, usedAt: Int($0.time / 1_000), epoch: $0.epoch,
+                    held: $0)
+            }
         }
+        let highest = (live + held).compactMap(\.epoch).max() ?? 0
+        func rank(_ copy: Copy) -> (UInt64, Int, UInt64, Int) {
+            let source = live.first { $0.host == copy.held?.source && $0.epoch == copy.epoch }
+            let time = min(copy.usedAt ?? 0, source.map { $0.usedAt ?? 0 } ?? .max)
+            return (copy.epoch ?? highest, time, copy.held?.time ?? .max, copy.host == home ? 1 : 0)
+        }
+        all = (live + held).sorted { rank($0) != rank($1) ? rank($0) > rank($1) : $0.host < $1.host }
         self.now = now
     }
 
     /// The newest one where the workload may run now, besides that of a host.
     func living(but host: String) -> Copy? { all.first { $0.standing == .here && $0.host != host } }
 
+    /// The data with which the workload starts once a person has given its home up, without another word: the newest there is,
+    /// or the newest of the copies that its file asks for.
+    func successor(of home: String, isCopied: Bool) -> Copy? {
+        guard let copy = living(but: home) else { return nil }
+        let isNewest = all.first { $0.host != home || copy.held == nil || !isCopied } == copy
+        return isNewest ? copy : nil
+    }
+
     func age(of copy: Copy) -> Int? { copy.usedAt.map { max(0, now - $0) } }
 
-    /// `was last in use 12m05s ago`
+    /// `was last in use 12m05s ago`, or `is 42s old`
     func wording(of copy: Copy) -> String {
-        age(of: copy).map { "was last in use \(Amount.span(seconds: $0)) ago" }
+        if copy.held != nil { return "is \(Amount.span(seconds: age(of: copy))) old" }
+        return age(of: copy).map { "was last in use \(Amount.span(seconds: $0)) ago" }
             ?? "was in use at a time that isn't known"
     }
 

@@ -68,18 +68,19 @@ struct WaitingWork {
             advice = ["if \(work.home) is off for good, this starts it elsewhere: \(command)"]
             return
         }
-        let copies = try hosts.copies(of: work.volumes, home: work.home, list)
+        let group = try hosts.groups().first { $0.workloads.contains(work.workload.description) }
+        let copies = try hosts.copies(of: group?.volumes ?? work.volumes, home: work.home, list)
         let own = copies.all.first { $0.host == work.home }
         reason =
             "its data is on \(work.home), which \(gone)"
             + (own.map { ", and \(copies.wording(of: $0))" } ?? "")
         let comeback = host == nil ? "mesh uncordon \(work.home) has it go on there" : "it goes on there"
-        advice = WaitingWork.ways(work, copies, command, comeback)
+        advice = WaitingWork.ways(work, copies, isCopied: (group?.copies ?? 1) > 1, command, comeback)
     }
 
     /// How it can begin without that host.
     private static func ways(
-        _ work: PlacedList.Work, _ copies: VolumeCopies, _ command: String, _ comeback: String
+        _ work: PlacedList.Work, _ copies: VolumeCopies, isCopied: Bool, _ command: String, _ comeback: String
     ) -> [String] {
         guard let copy = copies.living(but: work.home) else {
             return [
@@ -88,10 +89,20 @@ struct WaitingWork {
                 "with an empty volume: \(command) --empty \(work.workload)",
             ]
         }
-        if copies.all.first == copy {
-            return ["\(copy.host) has a newer copy; to start it there: \(command)"]
+        if copies.successor(of: work.home, isCopied: isCopied) == copy {
+            guard copy.held != nil else {
+                return ["\(copy.host) has a newer copy; to start it there: \(command)"]
+            }
+            return [
+                "\(copy.host) has a copy, which \(copies.wording(of: copy)); if \(work.home) is off, this starts it there,"
+                    + " without what was written since: \(command)",
+                "if \(work.home) is lost for good, this does the same and ends its rights: mesh hosts remove \(work.home)",
+            ]
         }
-        return [
+        let newer = copies.all.first { $0.held != nil && $0.standing == .silent }.map {
+            ["\($0.host), which doesn't answer, has a copy that \(copies.wording(of: $0))"]
+        }
+        return (newer ?? []) + [
             "\(copy.host) has an older copy, which \(copies.wording(of: copy)); to start it there, without all that was"
                 + " written since: \(command) --accept-age \(copies.typedAge(of: copy)) \(work.workload)"
         ]

@@ -80,7 +80,7 @@ final class RelayLoop {
     }
 
     /// The address of `db.mesh:5432`, which a sidecar keeps for good.
-    private static func resolve(_ text: String) -> sockaddr_in? {
+    static func resolve(_ text: String) -> sockaddr_in? {
         let parts = text.split(separator: ":").map(String.init)
         var hints = addrinfo()
         hints.ai_family = AF_INET

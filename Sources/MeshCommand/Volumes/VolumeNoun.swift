@@ -4,8 +4,12 @@ import SidecarProtocol
 
 struct VolumeNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "volume", abstract: "See, back up and restore the volumes of workloads of images.",
-        subcommands: [VolumeList.self, VolumeBackup.self, VolumeRestore.self, VolumeRemove.self])
+        commandName: "volume",
+        abstract: "See, copy, move, back up and restore the volumes of workloads of images.",
+        subcommands: [
+            VolumeList.self, VolumeCopy.self, VolumeMove.self, VolumeBackup.self, VolumeRestore.self,
+            VolumeRemove.self,
+        ])
 }
 
 /// A folder that mesh keeps for the workloads of one namespace: `shop/data`.
@@ -18,7 +22,7 @@ struct KeptVolume {
 
     static func all(in paths: MeshPaths) -> [KeptVolume] {
         let root = paths.state + "/volumes"
-        return entries(of: root).flatMap { namespace in
+        return entries(of: root).filter { !$0.hasPrefix(".") }.flatMap { namespace in
             entries(of: "\(root)/\(namespace)").filter { !$0.hasPrefix(".") }.map {
                 KeptVolume(namespace: namespace, name: $0, folder: "\(root)/\(namespace)/\($0)")
             }
@@ -107,103 +111,6 @@ enum MountTable {
     }
 }
 
-struct VolumeList: Verb {
-    static let configuration = CommandConfiguration(
-        commandName: "list", abstract: "Show the volumes that mesh keeps, and whose they are.",
-        discussion: "Exit codes: 0 in any case.")
-
-    @OptionGroup var options: ReportOptions
-
-    func answer() throws -> Answer {
-        let paths = options.place.paths
-        let volumes = KeptVolume.all(in: paths)
-        let kept = try RunnerClient(paths)?.list() ?? []
-        var table = Table(["VOLUME", ">SIZE", "USED BY"])
-        var members: [JSON] = []
-        for volume in volumes {
-            let users = volume.users(kept, in: paths).map(\.workload.description)
-            let run = try? InsideRun.run(["du", "-sb", "--", volume.folder])
-            let bytes = run.flatMap { Int(String(decoding: $0.output.prefix { $0 != 9 }, as: UTF8.self)) }
-            table.add([volume.title, Amount.bytes(bytes), users.isEmpty ? "-" : users.joined(separator: " ")])
-            members.append(
-                .object([
-                    "volume": .text(volume.title), "bytes": bytes.map { .number($0) } ?? .null,
-                    "used_by": .list(users.map { .text($0) }), "folder": .text(volume.folder),
-                ]))
-        }
-        guard !options.json else { return Answer(text: "\(JSON.object(["volumes": .list(members)]))\n") }
-        return Answer(text: volumes.isEmpty ? "No volume is kept here.\n" : table.text)
-    }
-}
-
-struct VolumeBackup: Verb {
-    static let configuration = CommandConfiguration(
-        commandName: "backup", abstract: "Write a volume into a tar file.",
-        discussion: """
-            With the owners that its files have in their images. A database that runs writes meanwhile: stop it first, or \
-            have it back itself up. Exit codes: 0 written; 1 not so.
-            """)
-
-    @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it.") var volume: String
-    @Argument(help: "The file; it is packed where its name ends in .gz, .zst or .xz.", completion: .file())
-    var file: String
-    @OptionGroup var options: ReportOptions
-
-    func answer() throws -> Answer {
-        let volume = try KeptVolume.named(self.volume, in: options.place.paths)
-        let draft = "\(file).\(getpid())"
-        let packing =
-            ["gz": "--gzip", "tgz": "--gzip", "zst": "--zstd", "xz": "--xz"]
-            .first { file.hasSuffix("." + $0.key) }.map { [$0.value] } ?? []
-        let run = try InsideRun.run(
-            ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs"] + packing
-                + ["--force-local", "--file", draft]
-                + ["--directory", ComposeFolder.folder(of: volume.folder), "--", volume.name])
-        // One is told that a file has changed meanwhile.
-        guard run.hasSucceeded || run.status >> 8 == 1, rename(draft, file) == 0 else {
-            unlink(draft)
-            throw Complaint(
-                "\(volume.title) can't be written to \(file): \(ImageTrouble.lastWords(run.complaints))",
-                fix: "look whether the file's disk has room")
-        }
-        var outcomes = VolumeOutcome(volume, "is in \(file), \(Amount.bytes(FileStatus(file)?.size))")
-        if !run.hasSucceeded {
-            outcomes.warning = "mesh: some files changed meanwhile; stop what writes them first\n"
-        }
-        return outcomes.answer(json: options.json)
-    }
-}
-
-struct VolumeRemove: Verb {
-    static let configuration = CommandConfiguration(
-        commandName: "remove", abstract: "Remove volumes, with all that is in them.",
-        discussion: "Exit codes: 0 they are gone; 1 one is in use, or there is none of the name.")
-
-    @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it; one or several.") var names:
-        [String]
-    @OptionGroup var options: ReportOptions
-
-    func answer() throws -> Answer {
-        var volumes: [KeptVolume] = []
-        for name in names { volumes.append(try KeptVolume.named(name, in: options.place.paths)) }
-        for volume in volumes {
-            try volume.refuseRunning(options.place)
-            try volume.refuseMounted()
-        }
-        var answer = Answer(text: "")
-        for volume in volumes {
-            let run = try InsideRun.run(["rm", "-rf", "--", volume.folder])
-            guard run.hasSucceeded else {
-                throw Complaint(
-                    "\(volume.title) can't be removed: \(ImageTrouble.lastWords(run.complaints))",
-                    fix: "try again")
-            }
-            answer.text += VolumeOutcome(volume, "is removed").answer(json: options.json).text
-        }
-        return answer
-    }
-}
-
 /// What became of a volume.
 struct VolumeOutcome {
     private let volume: KeptVolume
@@ -215,10 +122,10 @@ struct VolumeOutcome {
         self.outcome = outcome
     }
 
-    func answer(json: Bool) -> Answer {
+    func answer(json: Bool, adding facts: KeyValuePairs<String, JSON> = [:]) -> Answer {
         let text =
             json
-            ? "\(JSON.object(["volume": .text(volume.title), "done": .bool(true), "outcome": .text(outcome)]))"
+            ? "\(JSON.object(["volume": .text(volume.title), "done": .bool(true), "outcome": .text(outcome)]).adding(facts))"
             : "\(volume.title): \(Table.visible(outcome))"
         return Answer(text: text + "\n", warning: warning)
     }

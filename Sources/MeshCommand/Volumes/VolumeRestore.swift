@@ -9,18 +9,21 @@
 import ArgumentParser
 import CLinuxShims
 import Glibc
+import Placement
 import SidecarProtocol
 
 struct VolumeRestore: Verb {
     static let configuration = CommandConfiguration(
         commandName: "restore", abstract: "Fill a volume with what mesh volume backup wrote.",
         discussion: """
-            What is in it is gone after that. It may be new: then the next workload with a volume of this name has it. Exit \
-            codes: 0 it is filled; 1 not so, and nothing was changed.
+            What is in it is gone after that. It may be new: then the next workload with a volume of this name has it. Without \
+            a file, this host's copy of another host's volume becomes the volume.
+
+            Exit codes: 0 it is filled; 1 not so, and nothing was changed.
             """)
 
     @Argument(help: "NAMESPACE/NAME.") var volume: String
-    @Argument(help: "The tar file.", completion: .file()) var file: String
+    @Argument(help: "The tar file.", completion: .file()) var file: String?
     @OptionGroup var options: ReportOptions
 
     /// What it was called that was packed doesn't matter: its files are the volume's.
@@ -56,6 +59,7 @@ struct VolumeRestore: Verb {
         let volume = KeptVolume(
             namespace: parts[0], name: parts[1], folder: paths.volumeFolder(parts[1], of: parts[0]))
         try volume.refuseRunning(options.place)
+        guard let file else { return try useCopy(volume, paths) }
         guard FileStatus(file) != nil else {
             throw Complaint("\(file) can't be read: \(errorText(errno))", fix: "check its name")
         }
@@ -65,11 +69,26 @@ struct VolumeRestore: Verb {
                 "\(volume.folder) is a link, and what it leads to stays as it is",
                 fix: "remove the link first, or unpack \(file) there")
         }
-        try restore(volume, paths)
+        try restore(volume, from: file, paths)
+        VolumeRecords(paths: paths).forget(volume.title)
         return VolumeOutcome(volume, "is as \(file) has it").answer(json: options.json)
     }
 
-    private func restore(_ volume: KeptVolume, _ paths: MeshPaths) throws(Complaint) {
+    private func useCopy(_ volume: KeptVolume, _ paths: MeshPaths) throws -> Answer {
+        guard let record = VolumeRecords(paths: paths).copies(of: [volume.title]).first else {
+            throw Complaint(
+                "this host has no copy of \(volume.title)", fix: "name a file of mesh volume backup",
+                exitCode: 64)
+        }
+        try HeldCopy(of: record.volumes, paths).adopt(record, only: record.volumes)
+        let outcome = "is as it was on \(record.source) \(record.age) ago"
+        return Answer(
+            text: record.volumes.map {
+                VolumeOutcome(KeptVolume($0, in: paths), outcome).answer(json: options.json).text
+            }.joined())
+    }
+
+    private func restore(_ volume: KeptVolume, from file: String, _ paths: MeshPaths) throws(Complaint) {
         let home = ComposeFolder.folder(of: volume.folder)
         try PrivateFolder.make(home, in: paths)
         let lock = open(home, O_RDONLY | O_DIRECTORY | O_CLOEXEC)

@@ -1,6 +1,7 @@
 // When each named volume was last in use on this host. By it people are told how old a copy is, and the newest is found.
 
 import Glibc
+import Placement
 import Primitives
 import SidecarProtocol
 
@@ -39,6 +40,20 @@ struct VolumeUses {
             times[volume] = [noted[volume], changed].compactMap { $0 }.max()
         }
         return times
+    }
+
+    /// Puts the named volumes of this host, and its records of them and of copies, into its status.
+    static func survey(_ paths: MeshPaths, into facts: inout HostPlacer.Facts) {
+        func names(_ folder: String) -> [String] { OwnFile.list(folder).filter { !$0.hasPrefix(".") } }
+        let folder = paths.volumesFolder
+        facts.volumes = Set(
+            names(folder).flatMap { space in names("\(folder)/\(space)").map { "\(space)/\($0)" } })
+        facts.details.copiesVolumes = true
+        facts.details.volumeRecords = OwnFile.list(paths.volumeRecordsFolder).filter { !$0.contains(".") }
+            .compactMap { name in
+                OwnFile.read("\(paths.volumeRecordsFolder)/\(name)", atMost: 1 << 16)
+                    .flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
+            }
     }
 
     /// Another one once a volume has come or gone, or was filled anew.

@@ -28,11 +28,7 @@ extension Placing {
     private func look(at now: MonotonicTime) {
         store?.looksAt = now + Limits.obstacleSpan
         facts.details.operates = Placing.operatedNames(paths)
-        let folder = paths.volumesFolder
-        facts.volumes = Set(
-            OwnFile.list(folder).flatMap { space in
-                OwnFile.list("\(folder)/\(space)").map { "\(space)/\($0)" }
-            })
+        VolumeUses.survey(paths, into: &facts)
         for wish in orders.values.compactMap(\.order.wish) {
             facts.obstacles[wish.workload] = obstacle(to: wish)
         }

@@ -177,6 +177,8 @@ extension Placing {
             placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(wish.workload)
             placer.take(placed, isNew: isNew)
             facts.obstacles[wish.workload] = scope == .domain ? obstacle(to: wish) : nil
+            // Its volumes may have just been moved here.
+            if !wish.volumes.isEmpty { store?.looksAt = Runner.now() }
             changed.insert(wish.workload)
         case .remove(let name):
             var placed = PlacedWish(workload: name, version: 0)

@@ -160,5 +160,13 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in
                 try ConfigurationGrammar.flag(text, of: "exclusive")
             }),
+        .single(
+            "copies", \.place.data.copies, .ofKeeping, example: "2",
+            """
+            On how many hosts the data of its named volumes lies, its own host included. The copies are renewed each minute, \
+            for which the program pauses for less than a second.
+            """,
+            value: { .text("\($0)") },
+            read: { (text, _) throws(ConfigurationError) in try DataSettings.copies(text) }),
     ]
 }

@@ -47,6 +47,8 @@ package struct PlaceSettings: Hashable, Sendable {
     package var isExclusive = false
     /// The only host that runs it, where it is exclusive; named when it is applied.
     package var home = ""
+    /// What becomes of the data in its volumes.
+    package var data = DataSettings()
 
     package init() {}
 }
@@ -142,10 +144,11 @@ extension PlaceSettings {
             number, .unsigned(reserve.memory), .unsigned(reserve.processors),
             .array(conditions.map { .text($0.spelling) }),
         ]
-        let isLonger = range != nil || budget != nil
+        let isLonger = range != nil || budget != nil || data != DataSettings()
         guard isLonger || endsFirst || isExclusive || !home.isEmpty else { return .array(parts) }
         // Earlier versions read no further.
-        let later: [CBOR] = isLonger ? [range?.item ?? .null, budget?.item ?? .null] : []
+        var later: [CBOR] = isLonger ? [range?.item ?? .null, budget?.item ?? .null] : []
+        if data != DataSettings() { later.append(data.item) }
         return .array(parts + [.bool(endsFirst), .bool(isExclusive), .text(home)] + later)
     }
 
@@ -172,5 +175,6 @@ extension PlaceSettings {
         guard parts.count >= 9 else { return }
         if parts[7] != .null { range = try InstanceRange(parts[7]) }
         if parts[8] != .null { budget = try InstanceBudget(parts[8]) }
+        if parts.count > 9, parts[9] != .null { data = try DataSettings(parts[9]) }
     }
 }

@@ -20,6 +20,7 @@ package struct SignedBytes: Hashable, Sendable {
         case placementOrder = "mesh/1 placement order"
         case managerStatement = "mesh/1 manager statement"
         case callRequest = "mesh/1 call request"
+        case volumeLink = "mesh/1 volume link"
     }
 
     package let body: [UInt8]

@@ -7,6 +7,8 @@
 //               /coming       what is only just being brought here
 //               /changes      what workloads have changed, see `ImageChanges`
 //   STATE/volumes/NAMESPACE/NAME
+//                /.snapshots          see `SnapshotStore`
+//                /.records            a `VolumeRecord` for each volume and copy
 
 import Primitives
 
@@ -37,6 +39,9 @@ extension MeshPaths {
     package static let orderedImageName = "MESH_IMAGE_ORDERED"
 
     package var volumesFolder: String { state + "/volumes" }
+    /// On the volumes' own disk, under a name that no namespace has.
+    package var snapshotsFolder: String { volumesFolder + "/.snapshots" }
+    package var volumeRecordsFolder: String { volumesFolder + "/.records" }
 
     package func volumeFolder(_ name: String, of namespace: String) -> String {
         "\(volumesFolder)/\(namespace)/\(name)"

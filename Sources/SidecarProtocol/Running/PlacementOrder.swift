@@ -86,7 +86,7 @@ package struct PlacementOrder: Hashable, Sendable {
     package func changesSpec(of other: PlacementOrder) -> Bool {
         guard let new = wish, let old = other.wish else { return subject != other.subject }
         var place = new.place
-        place.home = old.place.home
+        (place.home, place.data.epoch) = (old.place.home, old.place.data.epoch)
         return new.version(turn: 0) != old.version(turn: 0) || place != old.place || new.needs != old.needs
     }
 }

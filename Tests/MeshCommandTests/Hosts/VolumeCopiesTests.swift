@@ -1,4 +1,5 @@
 import Placement
+import Primitives
 import SidecarProtocol
 import Testing
 
@@ -62,5 +63,74 @@ struct VolumeCopiesTests {
         #expect(try copies.isAccepted(copy, by: typed))
         #expect(try copies.isAccepted(copy, by: "1s") == (seconds <= 1))
         #expect(throws: Complaint.self) { try copies.isAccepted(copy, by: "soon") }
+    }
+
+    private func holder(_ host: String, from source: String, epoch: UInt64 = 0, at time: UInt64) -> HostSheet
+    {
+        var record = VolumeRecord(volumes: ["shop/data"], epoch: epoch)
+        (record.source, record.time) = (source, time * 1_000)
+        var sheet = HostSheet(host: host, begun: 1)
+        (sheet.details.volumeRecords, sheet.details.copiesVolumes) = ([record], true)
+        return sheet
+    }
+
+    private func home(_ host: String, epoch: UInt64, usedAt time: UInt64) -> HostSheet {
+        var sheet = sheet(host, usedAt: time)
+        sheet.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: epoch)]
+        return sheet
+    }
+
+    @Test("a higher epoch is newer whatever the clocks say, and no copy is newer than its volume")
+    func epochs() {
+        let known = copies([
+            (home("a", epoch: 0, usedAt: 99_999), true), (home("b", epoch: 1, usedAt: 500), false),
+            (holder("c", from: "b", epoch: 1, at: 900), true),
+            (holder("d", from: "b", epoch: 1, at: 950), true),
+        ])
+        #expect(known.all.map(\.host) == ["b", "d", "c", "a"])
+        #expect(known.successor(of: "b", isCopied: true)?.host == "d")
+        // What a failed move has left is used only by a person's word.
+        #expect(known.successor(of: "b", isCopied: false) == nil)
+    }
+
+    @Test("an older copy doesn't start unasked while a newer one lies on a silent host")
+    func silentHolder() {
+        let known = copies([
+            (home("a", epoch: 0, usedAt: 99_000), false), (holder("b", from: "a", at: 98_000), false),
+            (holder("c", from: "a", at: 90_000), true),
+        ])
+        #expect(known.successor(of: "a", isCopied: true) == nil && known.living(but: "a")?.host == "c")
+    }
+
+    @Test("services that share volumes are one group, whose copies go to hosts that its files permit")
+    func groups() throws {
+        func member(_ name: String, _ volumes: String...) throws -> VolumeGroup.Member {
+            var wish = Wish(
+                workload: try WorkloadName(namespace: "shop", name: name), configuration: [], source: "",
+                folder: "/")
+            (wish.volumes, wish.place.home) = (volumes.map { "shop/" + $0 }, "a")
+            wish.place.conditions = [PlaceSettings.Condition(label: "host", value: "barred", isWanted: false)]
+            return VolumeGroup.Member(wish: wish, isStopped: false, turn: 0)
+        }
+        let groups = VolumeGroup.all(of: [
+            try member("db", "data"), try member("lone", "own"), try member("web", "files"),
+            try member("both", "data", "files"),
+        ])
+        #expect(groups.map(\.volumes) == [["shop/own"], ["shop/data", "shop/files"]])
+        var sheets = ["a", "b", "barred", "drained", "released"].map { HostSheet(host: $0, begun: 1) }
+        for index in 0..<4 { sheets[index].details.copiesVolumes = true }
+        sheets[3].duty = .drained
+        let hosts = (sheets + [holder("z", from: "a", at: 1)]).map {
+            DomainHosts.Host(sheet: $0, isAlive: true)
+        }
+        #expect(groups[1].candidates(among: hosts) == ["z", "b"])
+    }
+
+    @Test("copies are from 1 to 5, and travel in orders")
+    func setting() throws {
+        var place = PlaceSettings()
+        (place.data.copies, place.data.epoch) = (try DataSettings.copies("\(Limits.volumeCopiesMaximum)"), 3)
+        #expect(try PlaceSettings(place.item) == place)
+        for text in ["0", "6", "two"] { #expect((try? DataSettings.copies(text)) == nil) }
     }
 }

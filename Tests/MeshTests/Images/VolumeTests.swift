@@ -148,4 +148,45 @@ struct VolumeTests {
             #expect(!device.isSuccess && device.error.contains("Permission denied"), "\(device)")
         }
     }
+
+    @Test(
+        "a backup of a running database is whole, and has all owners, modes and links",
+        arguments: Setting.onVeth)
+    func running(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            #expect(
+                try await mesh.host("mesh", "image", "import", try await Ledger.image(mesh), "ledger")
+                    .isSuccess)
+            let ids = try await mesh.host("mesh-launch", "--inside-ids").output
+            let packed = try await mesh.host(
+                "mesh-launch", "--inside-ids", "bash", "-c", VolumeTests.packing, "bash", mesh.work,
+                ids == "1\n" ? "1" : "")
+            #expect(
+                try await mesh.host("mesh", "volume", "restore", "default/odd", "v-10:30.tar.gz").isSuccess)
+            let out = mesh.makeFolder("out")
+            let volumes = ["data:/data", "odd:/srv", "\(out):/out"].flatMap { ["--volume", $0] }
+            let ledger = try mesh.start(
+                ["mesh-launch", "--name", "ledger", "--image", "ledger"] + volumes + ["--", "sh", "/ledger"],
+                as: "ledger")
+            let isLong = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] != nil
+            var rows = 0
+            for _ in 0..<(isLong ? 50 : 4) {
+                try await eventually("more rows: \(ledger.error)") {
+                    Ledger.acknowledged(in: out).count > rows
+                }
+                let before = Ledger.acknowledged(in: out).count
+                let backup = try await mesh.host("mesh", "volume", "backup", "data", "data.tar", "--json")
+                #expect(try JSON(parsing: backup.output)["consistent"].isTrue, "\(backup)")
+                rows = try await Ledger.rows(inBackup: "data.tar", mesh)
+                #expect(rows >= before)
+            }
+            #expect(try await mesh.host("mesh", "volume", "backup", "odd", "odd.tar").error == "")
+            #expect(try await mesh.host("mesh", "volume", "restore", "default/again", "odd.tar").isSuccess)
+            #expect(try await sorted(mesh, mesh.state + "/volumes/default/again") == packed.output)
+            // The program has noticed nothing.
+            #expect(try await ledger.end().isSuccess && ledger.error.isEmpty, "\(ledger.error)")
+            _ = try await mesh.host(
+                "mesh-launch", "--inside-ids", "rm", "-rf", mesh.state + "/volumes", "data")
+        }
+    }
 }

@@ -1,0 +1,222 @@
+// This host's copy of another host's volumes. It is whole at every moment, as the older snapshot or as the newer one.
+//
+// Theory of operation
+//
+//   Files that the older snapshot lacks are written where they belong, and a transfer that broke off goes on with them.
+//   Changed blocks of all other files go into a journal. Once everything is on the disk, the new index is put beside the old
+//   one as `next`; from then on the journal is replayed, after a crash too, and `next` takes the old index's place.
+
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct HeldCopy {
+    private let store: SnapshotStore
+    private let volumes: [String]
+    private let paths: MeshPaths
+
+    private var indexFile: String { store.folder + "/index" }
+    private var nextFile: String { store.folder + "/next" }
+    private var journalFile: String { store.folder + "/journal" }
+
+    /// Waits until no other process uses it.
+    init(of volumes: [String], _ paths: MeshPaths) throws {
+        (self.volumes, self.paths) = (volumes, paths)
+        store = try SnapshotStore(.copy, of: volumes, in: paths)
+    }
+
+    /// Whether it is the snapshot whose index has this hash.
+    func has(_ digest: [UInt8]) throws -> Bool {
+        try replay()
+        return (try? FileContent.read(indexFile, atMost: SnapshotIndex.bytesMaximum)).map { BLAKE2b.hash($0) }
+            == digest
+    }
+
+    // MARK: Updating
+
+    /// - Parameters:
+    ///   - encoded: the newer index.
+    ///   - request: asks for blocks, as `VolumeMessage.blocks` lists them.
+    ///   - next: the next one of those blocks.
+    func update(to encoded: [UInt8], request: ([[UInt64]]) throws -> Void, next: () throws -> [UInt8]) throws
+    {
+        let new = try SnapshotIndex(canonical: encoded)
+        let names = volumes.map { String($0.split(separator: "/").last ?? "") }
+        guard new.volumes.sorted() == names.sorted() else { throw VolumeMessage.unexpected }
+        try replay()
+        try store.make()
+        let old = (try? SnapshotStore.index(indexFile)) ?? SnapshotIndex()
+        SnapshotStore.sweep(store.folder) { old.nodes[$0]?.isFile == true || new.nodes[$0]?.isFile == true }
+        defer { if FileStatus(nextFile) == nil { unlink(journalFile) } }
+        var wanted: [(id: UInt64, blocks: [Int], isNew: Bool)] = []
+        for id in new.nodes.keys.sorted() {
+            guard let node = new.nodes[id], node.isFile else { continue }
+            let isNew = old.nodes[id]?.isFile != true
+            let blocks = new.changedBlocks(of: id, since: isNew ? try begin(id, node) : old)
+            if isNew || !blocks.isEmpty { wanted.append((id, blocks, isNew)) }
+        }
+        // A journal's block may need room once more in its file.
+        let bytes = wanted.reduce(encoded.count) { sum, file in
+            sum + min(file.blocks.count * SnapshotIndex.blockBytes, new.nodes[file.id]?.size ?? 0)
+                * (file.isNew ? 1 : 2)
+        }
+        try DiskRoom.need(bytes, at: store.folder)
+        try request(wanted.map { [$0.id] + $0.blocks.map { UInt64($0) } })
+        let journal = try OpenFile(journalFile, O_WRONLY | O_CREAT | O_TRUNC)
+        var end = 0
+        for (id, blocks, isNew) in wanted {
+            guard let node = new.nodes[id] else { continue }
+            let file = isNew ? try OpenFile(SnapshotStore.file(id, in: store.folder), O_WRONLY) : journal
+            for block in blocks {
+                let content = try next()
+                guard content.count == node.length(of: block),
+                    content.withUnsafeBytes(SnapshotIndex.hash)[...] == node.hash(of: block)
+                else {
+                    throw Complaint(
+                        "a block doesn't match its hash", fix: "check the disk of the volume's host")
+                }
+                try file.write(content, at: isNew ? block * SnapshotIndex.blockBytes : end)
+                if !isNew { end += content.count }
+            }
+        }
+        try sync(wanted.filter(\.isNew).map(\.id), and: [journalFile, store.folder + "/files"])
+        try KeyFiles.replace(nextFile, encoded)
+        try DiskRoom.syncOne(store.folder)
+        try replay()
+    }
+
+    /// Makes a new file, or keeps what an earlier transfer has brought of it.
+    ///
+    /// - Returns: an index with that file as it is now.
+    private func begin(_ id: UInt64, _ wanted: SnapshotIndex.Node) throws -> SnapshotIndex {
+        let path = SnapshotStore.file(id, in: store.folder)
+        var node = wanted
+        node.size = (FileStatus(path)?.size ?? 0) > 0 ? wanted.size : 0
+        let file = try OpenFile(path, O_RDWR | O_CREAT)
+        if node.size > 0 { try file.resize(node.size) }
+        node.content = try (0..<node.blocks).flatMap { block in
+            try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes).withUnsafeBytes(
+                SnapshotIndex.hash)
+        }
+        var index = SnapshotIndex()
+        index.nodes[id] = node
+        return index
+    }
+
+    /// Finishes an update that is on the disk. It may be done again at any point.
+    private func replay() throws {
+        guard FileStatus(nextFile) != nil else { return }
+        let new = try SnapshotStore.index(nextFile)
+        let old = (try? SnapshotStore.index(indexFile)) ?? SnapshotIndex()
+        let journal = try OpenFile(journalFile, O_RDONLY)
+        var (offset, changed) = (0, [UInt64]())
+        for id in new.nodes.keys.sorted() {
+            guard let node = new.nodes[id], node.isFile else { continue }
+            let former = old.nodes[id].flatMap { $0.isFile ? $0 : nil }
+            let blocks = former == nil ? [] : new.changedBlocks(of: id, since: old)
+            guard !blocks.isEmpty || former?.size != node.size else { continue }
+            let path = SnapshotStore.file(id, in: store.folder)
+            guard !blocks.isEmpty || former != nil || FileStatus(path)?.size != node.size else { continue }
+            let file = try OpenFile(path, O_WRONLY)
+            try file.resize(node.size)
+            for block in blocks {
+                let length = node.length(of: block)
+                try file.write(try journal.read(length, at: offset), at: block * SnapshotIndex.blockBytes)
+                offset += length
+            }
+            changed.append(id)
+        }
+        try sync(changed, and: [])
+        guard rename(nextFile, indexFile) == 0 else { throw DiskRoom.failure(indexFile) }
+        try DiskRoom.syncOne(store.folder)
+        unlink(journalFile)
+        SnapshotStore.sweep(store.folder) { new.nodes[$0]?.isFile == true }
+    }
+
+    private func sync(_ files: [UInt64], and others: [String]) throws {
+        guard files.count <= 256 else { return try DiskRoom.sync(store.folder) }
+        for path in files.map({ SnapshotStore.file($0, in: store.folder) }) + others {
+            try DiskRoom.syncOne(path)
+        }
+    }
+
+    // MARK: Ending
+
+    /// Makes volumes of it. A volume that lies here under the same name is kept aside.
+    ///
+    /// - Parameter wanted: those of its volumes that are needed.
+    func adopt(_ record: VolumeRecord, only wanted: [String]) throws {
+        let kept = wanted.filter(volumes.contains).map { KeptVolume($0, in: paths) }
+        guard VolumeWriters(of: wanted, in: paths).launches.isEmpty else {
+            throw Complaint("a program here uses \(wanted.joined(separator: ", "))", fix: "stop it first")
+        }
+        for volume in kept { try volume.refuseMounted() }
+        try replay()
+        // The volume will share its files, which no later update may touch. A try that broke off has left it there.
+        let taken = try SnapshotStore(.taken, of: volumes, in: paths)
+        if FileStatus(indexFile) != nil {
+            taken.remove()
+            guard rename(store.folder, taken.folder) == 0 else { throw DiskRoom.failure(taken.folder) }
+        }
+        let tree = try SnapshotUnpacking.unpack(taken.folder)
+        let records = VolumeRecords(paths: paths)
+        for volume in kept {
+            let home = ComposeFolder.folder(of: volume.folder)
+            try PrivateFolder.make(home, in: paths)
+            try volume.setAside(paths)
+            let run = try InsideRun.run(["mv", "-T", "--", "\(tree)/\(volume.name)", volume.folder])
+            guard run.hasSucceeded else {
+                throw Complaint(
+                    "\(volume.title) can't be made: \(ImageTrouble.lastWords(run.complaints))",
+                    fix: "check the room on the disk")
+            }
+            try DiskRoom.syncOne(home)
+        }
+        try DiskRoom.syncOne(paths.volumesFolder)
+        records.remove(record)
+        for volume in kept { try records.write(VolumeRecord(volumes: [volume.title], epoch: record.epoch)) }
+        taken.remove()
+    }
+
+    func remove(_ record: VolumeRecord) throws {
+        VolumeRecords(paths: paths).remove(record)
+        store.remove()
+        try SnapshotStore(.taken, of: volumes, in: paths).remove()
+    }
+}
+
+/// A file of a snapshot, closed with its last use.
+final class OpenFile {
+    private let path: String
+    private let descriptor: Int32
+
+    init(_ path: String, _ flags: Int32) throws {
+        (self.path, descriptor) = (path, open(path, flags | O_CLOEXEC, 0o600))
+        guard descriptor >= 0 else { throw DiskRoom.failure(path) }
+    }
+
+    deinit { if descriptor >= 0 { close(descriptor) } }
+
+    func resize(_ size: Int) throws {
+        guard ftruncate(descriptor, size) == 0 else { throw DiskRoom.failure(path) }
+    }
+
+    func write(_ bytes: [UInt8], at offset: Int) throws {
+        // A short write says nothing of its reason.
+        errno = ENOSPC
+        guard pwrite(descriptor, bytes, bytes.count, offset) == bytes.count else {
+            throw DiskRoom.failure(path)
+        }
+    }
+
+    func read(_ count: Int, at offset: Int) throws -> [UInt8] {
+        let bytes = [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
+            filled = max(0, pread(descriptor, buffer.baseAddress, count, offset))
+        }
+        guard bytes.count == count else {
+            throw Complaint("\(path) can't be read whole", fix: "check its disk")
+        }
+        return bytes
+    }
+}

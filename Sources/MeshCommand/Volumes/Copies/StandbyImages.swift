@@ -1,0 +1,43 @@
+// A copy of the data is worth nothing without the programs, and an image that was built or imported may lie on the lost host
+// alone. So a host that keeps a copy fetches the images of that namespace beforehand.
+
+import Glibc
+import SidecarProtocol
+
+enum StandbyImages {
+    /// Its images that this host lacks.
+    static func missing(for wish: Wish, _ paths: MeshPaths) -> [ImageName] {
+        let compiled = try? ConfigurationCompiler.compile(wish.configuration, file: wish.source)
+        let store = ImageStore(paths: paths)
+        return (compiled?.configuration.images ?? []).compactMap { try? ImageName(parsing: $0.name) }.filter {
+            name in
+            wish.images[name].map { $0 != store.image(name)?.digest } ?? false
+        }
+    }
+
+    static func fetch(for wish: Wish, _ paths: MeshPaths) throws {
+        for name in missing(for: wish, paths) {
+            let ordered = "\(MeshPaths.orderedImageName)=\(wish.images.text)"
+            let run = try ToolRun.run([
+                "env", ordered, try SnapshotWorker.program(), "image", "pull", "--", name.full,
+            ])
+            guard run.hasSucceeded else {
+                throw Complaint(
+                    "it can't get the image \(name.familiar): \(ImageTrouble.lastWords(run.complaints))",
+                    fix: "import it there: mesh image import")
+            }
+        }
+    }
+
+    /// For all workloads of these namespaces that this host may run.
+    static func fetch(of namespaces: Set<String>, _ paths: MeshPaths) throws {
+        guard let hosts = DomainHosts.ofVolumes(paths), let own = VolumePeer.own(paths) else { return }
+        var failure: (any Error)?
+        for work in try hosts.placed().works
+        where namespaces.contains(work.workload.namespace) && own.mayRun([work.workload.description]) {
+            guard case .run(let wish, _, _)? = try hosts.order(of: work.workload)?.subject else { continue }
+            do { try fetch(for: wish, paths) } catch { failure = error }
+        }
+        if let failure { throw failure }
+    }
+}

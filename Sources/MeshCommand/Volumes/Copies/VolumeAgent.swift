@@ -1,0 +1,185 @@
+// `mesh volume-agent`: this host's part in copying and moving volumes. The runner starts it once a domain of several hosts has
+// volumes, and it ends with the runner.
+//
+// Theory of operation
+//
+//   It listens as `mesh/volumes-HOST`, and compares the orders with this host's volumes every two seconds. Each connection
+//   and each job has a process of its own, so that a slow disk or host holds up nothing else. All state is on the disk.
+
+import CLinuxShims
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+final class VolumeAgent {
+    /// No verb of the command's own.
+    static let verb = "volume-agent"
+    private static let lookMilliseconds = 2_000
+    private static let renewalMilliseconds = 60_000
+    private static let retryMilliseconds = 15_000
+    private static let connectionsMaximum = 32
+
+    private struct Job {
+        var process: pid_t?
+        /// By `monotonicMilliseconds`.
+        var due: Int
+    }
+
+    private let paths = MeshPaths.current()
+    private let host: String
+    private let socket: VolumeSocket
+    private var jobs: [String: Job] = [:]
+    private var connections: Set<pid_t> = []
+
+    static func run() -> Never {
+        do {
+            let paths = MeshPaths.current()
+            guard let host = ImageHost.ownName(paths) else { exit(1) }
+            try VolumeAgent(host, try VolumeSocket(listeningAs: host, paths)).serve()
+        } catch { log("no volumes are copied", error) }
+        exit(1)
+    }
+
+    private init(_ host: String, _ socket: VolumeSocket) { (self.host, self.socket) = (host, socket) }
+
+    private static func log(_ subject: String, _ error: any Error) {
+        StandardError.write(
+            Table.visible("\(WallClock.rfc3339(WallClock.now())) \(subject): \(Complaint(error))") + "\n")
+    }
+
+    private func serve() throws {
+        var looksAt = 0
+        while true {
+            var polled = [socket.descriptor, socket.launch.channel].map {
+                pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
+            }
+            poll(&polled, 2, Int32(clamping: max(0, looksAt - monotonicMilliseconds())))
+            guard polled[1].revents == 0 else {
+                throw Complaint("mesh/volumes-\(host) has ended", fix: "it is started again")
+            }
+            reap()
+            if polled[0].revents != 0 { accept() }
+            guard monotonicMilliseconds() >= looksAt else { continue }
+            looksAt = monotonicMilliseconds() + VolumeAgent.lookMilliseconds
+            _ = socket.launch.news()
+            do { try look() } catch { VolumeAgent.log("volumes", error) }
+        }
+    }
+
+    // MARK: Processes
+
+    private func accept() {
+        let connection = Glibc.accept(socket.descriptor, nil, nil)
+        guard connection >= 0 else { return }
+        defer { close(connection) }
+        _ = fcntl(connection, F_SETFD, FD_CLOEXEC)
+        guard connections.count < VolumeAgent.connectionsMaximum else { return }
+        if let child = fork("a call about volumes", { try VolumeRequests.serve(connection, paths) }) {
+            connections.insert(child)
+        }
+    }
+
+    private func fork(_ subject: String, _ body: () throws -> Void) -> pid_t? {
+        let child = mesh_fork()
+        guard child == 0 else { return child > 0 ? child : nil }
+        mesh_set_parent_death_signal(SIGKILL)
+        for descriptor in [socket.descriptor, socket.launch.channel] { close(descriptor) }
+        do { try body() } catch {
+            VolumeAgent.log(subject, error)
+            _exit(1)
+        }
+        _exit(0)
+    }
+
+    /// Runs a job unless it runs, or has run within the last minute.
+    private func start(_ name: String, _ body: () throws -> Void) {
+        let now = monotonicMilliseconds()
+        if let job = jobs[name], job.process != nil || now < job.due { return }
+        jobs[name] = Job(
+            process: fork(name, body),
+            due: now + VolumeAgent.renewalMilliseconds - VolumeAgent.lookMilliseconds)
+    }
+
+    private func reap() {
+        var status: Int32 = 0
+        while case let child = waitpid(-1, &status, WNOHANG), child > 0 {
+            connections.remove(child)
+            guard let (name, job) = jobs.first(where: { $0.value.process == child }) else { continue }
+            let retry = monotonicMilliseconds() + VolumeAgent.retryMilliseconds
+            jobs[name] = Job(process: nil, due: status == 0 ? job.due : retry)
+        }
+        jobs = jobs.filter { $0.value.process != nil || $0.value.due > monotonicMilliseconds() }
+    }
+
+    // MARK: Decisions
+
+    private func look() throws {
+        guard let domain = DomainHosts.ofVolumes(paths) else { return }
+        let (hosts, groups) = (try domain.all(), try domain.groups())
+        let records = VolumeRecords(paths: paths)
+        for group in groups {
+            if group.home == host {
+                try tend(group, hosts, records)
+            } else if FormerHome.isSuperseded(group, hosts, paths) {
+                start("the former data of \(group.title)") { try FormerHome.retire(group, paths) }
+            }
+        }
+        let namespaces = Set(
+            records.all.filter(\.isCopy).flatMap(\.volumes).map { String($0.prefix { $0 != "/" }) })
+        if !namespaces.isEmpty {
+            start("the images of \(namespaces.sorted().joined(separator: ", "))") {
+                try StandbyImages.fetch(of: namespaces, paths)
+            }
+        }
+        let used = groups.map { SnapshotStore.folder(.own, of: $0.volumes, in: paths) }
+        let unused = entries(of: paths.snapshotsFolder).filter {
+            $0.hasPrefix("own-") && !$0.hasSuffix(".lock")
+        }
+        .map { "\(paths.snapshotsFolder)/\($0)" }.filter { !used.contains($0) }
+        if !unused.isEmpty { start("old snapshots") { _ = try ToolRun.run(["rm", "-rf", "--"] + unused) } }
+    }
+
+    /// For a service whose home this host is.
+    private func tend(_ group: VolumeGroup, _ hosts: [DomainHosts.Host], _ records: VolumeRecords) throws {
+        let here = group.volumes.filter { FileStatus(KeptVolume($0, in: paths).folder) != nil }
+        for volume in here where records.record(of: volume).map({ $0.epoch < group.epoch }) ?? true {
+            try records.write(VolumeRecord(volumes: [volume], epoch: group.epoch))
+        }
+        guard !here.isEmpty, let own = hosts.first(where: { $0.sheet.host == host })?.sheet else { return }
+        guard group.copies > 1 else { return tidy(group, hosts) }
+        // A first copy of a database that is still setting itself up wouldn't start.
+        let isCopied = hosts.contains { !$0.sheet.details.copies(of: here).isEmpty }
+        guard isCopied || !group.claims(on: own).contains(where: { $0.standing == .starting }) else { return }
+        // Another name lets the job run at once: a copy is due as soon as a host has come or gone.
+        let holders = group.candidates(among: hosts).sorted().joined(separator: ", ")
+        start(
+            "copies of \(group.title) from \(host) in epoch \(group.epoch), \(group.copies) among \(holders)"
+        ) {
+            _ = try CopySender.renew(group, among: hosts, tries: 1, paths)
+        }
+    }
+
+    /// Removes what is left of copies that are no longer wanted, or of a move that failed.
+    private func tidy(_ group: VolumeGroup, _ hosts: [DomainHosts.Host]) {
+        let index = FileStatus(SnapshotStore.folder(.own, of: group.volumes, in: paths) + "/index")
+        let isOld = index.map { $0.modified < WallClock.now() - 600 } ?? false
+        guard isOld || !CopySender.surplus(group, besides: [], hosts).isEmpty else { return }
+        start("former copies of \(group.title)") {
+            if isOld { try SnapshotStore(.own, of: group.volumes, in: paths).remove() }
+            CopySender.dropSurplus(group, besides: [], hosts, paths)
+        }
+    }
+}
+
+/// The processes that copy volumes, which are no verbs of the command's own.
+enum VolumeProcesses {
+    static func runIfNamed(_ words: [String]) {
+        switch words.first {
+        case VolumeAgent.verb: VolumeAgent.run()
+        case VolumeSocket.verb: VolumeSocket.run(calling: words.dropFirst().first)
+        case SnapshotWorker.verb: SnapshotWorker.run(Array(words.dropFirst()))
+        default: return
+        }
+    }
+}

@@ -1,0 +1,110 @@
+// Services that share named volumes, with all their volumes. They are paused, copied, moved and started together.
+
+import Placement
+import SidecarProtocol
+
+struct VolumeGroup {
+    struct Member {
+        var wish: Wish
+        let isStopped: Bool
+        let turn: UInt64
+    }
+
+    let members: [Member]
+
+    var home: String { members[0].wish.place.home }
+    /// As `NAMESPACE/NAME`.
+    var volumes: [String] { Set(members.flatMap(\.wish.volumes)).sorted() }
+    var workloads: [String] { members.map(\.wish.workload.description) }
+    var title: String { workloads.joined(separator: ", ") }
+    var copies: Int { Int(clamping: members.map(\.wish.place.data.copies).max() ?? 1) }
+    var epoch: UInt64 { members.map(\.wish.place.data.epoch).max() ?? 0 }
+
+    /// Of workloads that have a home. Pure.
+    static func all(of members: [Member]) -> [VolumeGroup] {
+        var groups: [VolumeGroup] = []
+        for member in members where !member.wish.place.home.isEmpty {
+            func shares(_ group: VolumeGroup) -> Bool {
+                group.home == member.wish.place.home
+                    && group.volumes.contains(where: member.wish.volumes.contains)
+            }
+            let joined = VolumeGroup(members: groups.filter(shares).flatMap(\.members) + [member])
+            groups = groups.filter { !shares($0) } + [joined]
+        }
+        return groups
+    }
+
+    /// Whether the files of all members let them run there.
+    func fits(_ host: HostSheet) -> Bool {
+        members.allSatisfy { $0.wish.place.conditions.allSatisfy(host.meets) }
+    }
+
+    func claims(on host: HostSheet) -> [HostSheet.Claim] {
+        host.claims.filter { slot, _ in members.contains { $0.wish.workload == slot.workload } }.map(\.value)
+    }
+
+    /// The hosts that could have a copy, the best first: those that have one, then those with the least work. Pure.
+    func candidates(among hosts: [DomainHosts.Host]) -> [String] {
+        let volumes = volumes
+        func rank(_ sheet: HostSheet) -> (Int, Int, String) {
+            sheet.details.copies(of: volumes).isEmpty
+                ? (1, sheet.claims.count, sheet.host) : (0, 0, sheet.host)
+        }
+        return hosts.filter(\.isAlive).map(\.sheet).filter { sheet in
+            sheet.host != home && sheet.details.copiesVolumes && fits(sheet)
+                && (sheet.duty == .open || sheet.duty == .cordoned && rank(sheet).0 == 0)
+        }.sorted { rank($0) < rank($1) }.map(\.host)
+    }
+
+    /// Gives all members another home, in an epoch above all that any host has seen.
+    func rehome(on host: String, _ hosts: DomainHosts) throws {
+        let former = try hosts.placed().formerHosts.compactMap { try? HostSheet(canonical: $0) }
+        let volumes = volumes
+        let seen = (try hosts.all().map(\.sheet) + former).flatMap(\.details.volumeRecords)
+            .filter { $0.volumes.contains(where: volumes.contains) }.map(\.epoch)
+        for var member in members {
+            member.wish.place.home = host
+            if !volumes.isEmpty { member.wish.place.data.epoch = max(epoch, seen.max() ?? 0) + 1 }
+            try hosts.send(.run(member.wish, isStopped: member.isStopped, turn: member.turn))
+        }
+    }
+}
+
+extension DomainHosts {
+    /// - Parameter isWanted: which of the workloads with a home count.
+    func groups(where isWanted: (PlacedList.Work) -> Bool = { !$0.volumes.isEmpty }) throws(Complaint)
+        -> [VolumeGroup]
+    {
+        var members: [VolumeGroup.Member] = []
+        for work in try placed().works where !work.home.isEmpty && isWanted(work) {
+            guard case .run(let wish, let isStopped, let turn)? = try order(of: work.workload)?.subject else {
+                continue
+            }
+            members.append(VolumeGroup.Member(wish: wish, isStopped: isStopped, turn: turn))
+        }
+        return VolumeGroup.all(of: members)
+    }
+
+    /// - Parameter text: `shop/data`, or `data` where one namespace has it.
+    func group(withVolume text: String) throws(Complaint) -> VolumeGroup {
+        let all = try groups()
+        let found = all.filter { $0.volumes.contains { $0 == text || $0.hasSuffix("/" + text) } }
+        guard found.count == 1 else {
+            let names = (found.isEmpty ? all : found).flatMap(\.volumes).joined(separator: ", ")
+            throw Complaint(
+                found.isEmpty
+                    ? "no service of the domain has a volume \"\(text)\""
+                    : "\"\(text)\" means several volumes",
+                fix: names.isEmpty ? "see mesh volume list" : "there are \(names)")
+        }
+        return found[0]
+    }
+
+    /// Nil where this host takes no part in a domain.
+    static func ofVolumes(_ paths: MeshPaths) -> DomainHosts? {
+        guard let hosts = DomainHosts.running(paths), (try? hosts.placed())?.isHeard == true else {
+            return nil
+        }
+        return hosts
+    }
+}

@@ -1,0 +1,186 @@
+// A connection between two hosts about volumes, on which each knows what the other one may run and operate.
+//
+// Theory of operation
+//
+//   Any host may name a workload `mesh/…`, so the sidecars' session proves no more than membership. Inside it the two ends
+//   run Noise NN, and sign its hash with their issuers' keys, the caller also with its operator's key if it has one. The
+//   certificates of these keys say for which names a host may have data, or decide about it.
+
+import Glibc
+import Primitives
+import SidecarProtocol
+
+/// The other end of a link, as its certificates describe it.
+struct VolumePeer {
+    let host: String
+    let runs: [IdentityPattern]
+    var operates: [IdentityPattern] = []
+
+    func mayRun(_ workloads: [String]) -> Bool { VolumePeer.covers(runs, workloads) }
+    func mayOperate(_ workloads: [String]) -> Bool { VolumePeer.covers(operates, workloads) }
+
+    private static func covers(_ patterns: [IdentityPattern], _ workloads: [String]) -> Bool {
+        !workloads.isEmpty
+            && workloads.allSatisfy { text in
+                (try? WorkloadName(argument: text)).map { name in patterns.contains { $0.matches(name) } }
+                    ?? false
+            }
+    }
+
+    /// Nil unless the domain stands by this certificate of a host now.
+    init?(issuer: Certificate, _ bundle: TrustBundle, revoked: Set<[UInt8]>, at now: WallTime) {
+        guard issuer.kind == .issuer, case .host(let host)? = issuer.subject,
+            issuer.trustDomain == bundle.trustDomain, now < issuer.notAfter,
+            bundle.roots.contains(where: { issuer.isSigned(by: $0.signingKey) }),
+            !issuer.revocableKeyIDs.contains(where: { revoked.contains($0) })
+        else { return nil }
+        (self.host, runs) = (host, issuer.contents.names)
+    }
+}
+
+final class VolumeLink {
+    private static let pattern = HandshakePattern(name: "NN", messages: [[.e], [.e, .ee]])
+    private static let recordBytes = 60_000
+    /// For one step of the other side, which may copy or sync a whole volume meanwhile.
+    static let workSeconds = 3_600
+    static let silenceSeconds = 20
+
+    let stream: FrameStream
+    private(set) var peer: VolumePeer!
+    private var transport: NoiseTransport
+    private var socket: VolumeSocket?
+
+    convenience init(to host: String, _ paths: MeshPaths) throws {
+        let socket = try VolumeSocket(calling: host, paths)
+        try self.init(socket.descriptor, isCaller: true, paths)
+        self.socket = socket
+        guard peer.host == host else {
+            throw Complaint(
+                "\(peer.host) answers in its place", fix: "look at that host, and remove it if in doubt")
+        }
+    }
+
+    init(_ descriptor: Int32, isCaller: Bool, _ paths: MeshPaths) throws {
+        _ = prepareBulkCipher()
+        var on: Int32 = 1
+        setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
+        stream = FrameStream(descriptor: descriptor)
+        stream.setPatience(seconds: VolumeLink.silenceSeconds)
+        var state = HandshakeState(
+            pattern: VolumeLink.pattern, initiator: isCaller, prologue: Array("mesh/1 volumes".utf8), s: nil,
+            e: X25519KeyPair(secret: try KeyFiles.random()), rs: nil)
+        while !state.isComplete {
+            if state.isOurTurn {
+                try stream.send(try state.writeMessage(payload: []))
+            } else {
+                _ = try state.readMessage(try stream.receive(atMost: 1_024))
+            }
+        }
+        transport = state.split()
+        try prove(isCaller: isCaller, paths)
+    }
+
+    private func prove(isCaller: Bool, _ paths: MeshPaths) throws {
+        guard let files = try TrustFiles(paths), let issuer = files.issuer else {
+            throw Complaint("this host is in no domain", fix: "see mesh hosts")
+        }
+        func proof(_ certificate: Certificate, _ key: SigningKeyPair) -> CBOR {
+            let body = transport.handshakeHash + [isCaller ? 1 : 0]
+            let signed = SignedBytes(body: body, context: .volumeLink, signedBy: key)
+            return .array([.bytes(certificate.encoded), .bytes(signed.encoded())])
+        }
+        var proofs = [proof(issuer, SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile)))]
+        if isCaller, let key = try OperatorKey.own(paths) { proofs.append(proof(key.certificate, key.key)) }
+        try send(CBOR.array(proofs).encoded())
+        let proved = VolumeLink.certificates(
+            in: try receive(atMost: VolumeLink.recordBytes),
+            signing: transport.handshakeHash + [isCaller ? 0 : 1])
+        let revoked = HeldPolicy.revokedKeyIDs(paths)
+        guard let first = proved.first,
+            var other = VolumePeer(issuer: first, files.bundle, revoked: revoked, at: KeyFiles.now())
+        else { throw Complaint("it has no valid certificate of this domain", fix: "see mesh hosts") }
+        for key in proved.dropFirst()
+        where OperatorKey.objection(key, key.signingKey, files.bundle, revoked) == nil {
+            other.operates += key.contents.names
+        }
+        peer = other
+    }
+
+    /// The certificates whose keys have signed this very body.
+    static func certificates(in proofs: [UInt8], signing body: [UInt8]) -> [Certificate] {
+        guard case .array(let items)? = try? CBOR(canonical: proofs) else { return [] }
+        return items.prefix(2).compactMap { item in
+            guard case .array(let parts) = item, parts.count == 2, case .bytes(let first) = parts[0],
+                case .bytes(let second) = parts[1], let certificate = try? Certificate(canonical: first),
+                let signed = try? SignedBytes(canonical: second), signed.body == body,
+                signed.isValid(context: .volumeLink, signedBy: certificate.signingKey)
+            else { return nil }
+            return certificate
+        }
+    }
+
+    // MARK: Messages
+
+    /// In records, of which the last one is shorter than the others.
+    func send(_ message: [UInt8]) throws {
+        for start in stride(from: 0, through: message.count, by: VolumeLink.recordBytes) {
+            let count = min(VolumeLink.recordBytes, message.count - start)
+            let sealed = try [UInt8](unsafeUninitializedCapacity: count + AEAD.tagByteCount) { out, filled in
+                try message.withUnsafeBytes { [out] bytes in
+                    try transport.send.seal(
+                        payload: UnsafeRawBufferPointer(rebasing: bytes[start..<start + count]),
+                        into: UnsafeMutableRawBufferPointer(out))
+                }
+                filled = count + AEAD.tagByteCount
+            }
+            try stream.send(sealed)
+        }
+    }
+
+    func receive(atMost limit: Int) throws -> [UInt8] {
+        var message: [UInt8] = []
+        while true {
+            var record = try stream.receive(atMost: VolumeLink.recordBytes + AEAD.tagByteCount)
+            guard record.count >= AEAD.tagByteCount, message.count + record.count - AEAD.tagByteCount <= limit
+            else { throw VolumeMessage.unexpected }
+            try record.withUnsafeMutableBytes {
+                try transport.receive.open(ciphertext: UnsafeRawBufferPointer($0), into: $0)
+            }
+            record.removeLast(AEAD.tagByteCount)
+            message += record
+            if record.count < VolumeLink.recordBytes { return message }
+        }
+    }
+
+    func send(_ message: VolumeMessage) throws { try send(message.encoded()) }
+
+    /// Throws the other side's refusal.
+    func answer() throws -> VolumeMessage {
+        stream.setPatience(seconds: VolumeLink.workSeconds)
+        defer { stream.setPatience(seconds: 3 * VolumeLink.silenceSeconds) }
+        guard let message = try? VolumeMessage(canonical: try receive(atMost: SnapshotIndex.bytesMaximum))
+        else {
+            throw Complaint("the connection broke off", fix: "see mesh hosts")
+        }
+        if case .refused(let what, let fix) = message { throw Complaint(what, fix: fix) }
+        return message
+    }
+
+    /// Sends a request, and waits until it is done.
+    @discardableResult
+    func ask(_ request: VolumeMessage) throws -> VolumeMessage {
+        try send(request)
+        return try answer()
+    }
+}
+
+extension Complaint {
+    /// Runs something that concerns another host, and names that host in its failure.
+    @discardableResult
+    static func at<Value>(_ host: String, _ body: () throws -> Value) throws(Complaint) -> Value {
+        do { return try body() } catch {
+            let complaint = Complaint(error)
+            throw Complaint("\(host): \(complaint.what)", fix: complaint.fix)
+        }
+    }
+}

@@ -1,0 +1,78 @@
+// What hosts say to each other over a `VolumeLink`. A request names one volume, and means all that share a service with it.
+
+import Placement
+import Primitives
+
+enum VolumeMessage: Equatable {
+    /// A home has a new snapshot, whose index has this hash. The answer is `done` or `more`; then the index follows, `blocks`
+    /// asks for some of its blocks, and each of them is a message of its own.
+    case offer(VolumeRecord, digest: [UInt8], processor: String)
+    /// To a home: renew the copies, or that on one host alone. `isLast`: the service has stopped, and moves there.
+    case renew(volume: String, to: String, isLast: Bool)
+    /// To a future home: get what the service needs besides its data.
+    case prepare(volume: String)
+    /// To a future home: the copy of this moment, or a later one, becomes the volume.
+    case adopt(volume: String, time: UInt64)
+    case drop(volume: String)
+
+    case done
+    case more
+    /// For each file that has some: its node, then the numbers of its blocks.
+    case blocks([[UInt64]])
+    /// These hosts have the snapshot of this moment.
+    case renewed(hosts: [String], time: UInt64, pauseMilliseconds: UInt64)
+    case refused(what: String, fix: String)
+
+    static let unexpected = Complaint("its message can't be read", fix: "install the same mesh on all hosts")
+
+    func encoded() -> [UInt8] {
+        let parts: [CBOR] =
+            switch self {
+            case .offer(let record, let digest, let processor):
+                [.unsigned(1), record.item, .bytes(digest), .text(processor)]
+            case .renew(let volume, let host, let isLast):
+                [.unsigned(2), .text(volume), .text(host), .bool(isLast)]
+            case .prepare(let volume): [.unsigned(3), .text(volume)]
+            case .adopt(let volume, let time): [.unsigned(4), .text(volume), .unsigned(time)]
+            case .drop(let volume): [.unsigned(5), .text(volume)]
+            case .done: [.unsigned(20)]
+            case .more: [.unsigned(21)]
+            case .blocks(let files): [.unsigned(22), .array(files.map { .array($0.map { .unsigned($0) }) })]
+            case .renewed(let hosts, let time, let pause):
+                [.unsigned(23), .array(hosts.map { .text($0) }), .unsigned(time), .unsigned(pause)]
+            case .refused(let what, let fix): [.unsigned(24), .text(what), .text(fix)]
+            }
+        return CBOR.array(parts).encoded()
+    }
+
+    /// Later versions may add parts at the end.
+    init(canonical bytes: [UInt8]) throws(CBORError) {
+        guard case .array(let given) = try CBOR(canonical: bytes) else { throw .unexpected(field: "message") }
+        let parts = given + [CBOR](repeating: .null, count: 4)
+        switch (parts[0], parts[1], parts[2], parts[3]) {
+        case (.unsigned(1), let record, .bytes(let digest), .text(let processor)):
+            self = .offer(try VolumeRecord(record), digest: digest, processor: processor)
+        case (.unsigned(2), .text(let volume), .text(let host), .bool(let isLast)):
+            self = .renew(volume: volume, to: host, isLast: isLast)
+        case (.unsigned(3), .text(let volume), _, _): self = .prepare(volume: volume)
+        case (.unsigned(4), .text(let volume), .unsigned(let time), _):
+            self = .adopt(volume: volume, time: time)
+        case (.unsigned(5), .text(let volume), _, _): self = .drop(volume: volume)
+        case (.unsigned(20), _, _, _): self = .done
+        case (.unsigned(21), _, _, _): self = .more
+        case (.unsigned(22), .array(let files), _, _): self = .blocks(try files.map(VolumeMessage.numbers))
+        case (.unsigned(23), let hosts, .unsigned(let time), .unsigned(let pause)):
+            self = .renewed(hosts: try VolumeRecord.texts(hosts), time: time, pauseMilliseconds: pause)
+        case (.unsigned(24), .text(let what), .text(let fix), _): self = .refused(what: what, fix: fix)
+        default: throw .unexpected(field: "message")
+        }
+    }
+
+    private static func numbers(_ item: CBOR) throws(CBORError) -> [UInt64] {
+        guard case .array(let items) = item, !items.isEmpty else { throw .unexpected(field: "blocks") }
+        return try items.map { (item) throws(CBORError) in
+            guard case .unsigned(let number) = item else { throw .unexpected(field: "block") }
+            return number
+        }
+    }
+}

@@ -1,0 +1,48 @@
+// This host's files of `VolumeRecord`, from which the runner tells the other hosts.
+
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct VolumeRecords {
+    let paths: MeshPaths
+
+    var all: [VolumeRecord] {
+        entries(of: paths.volumeRecordsFolder).filter { !$0.contains(".") }.compactMap { name in
+            let bytes = try? FileContent.read("\(paths.volumeRecordsFolder)/\(name)", atMost: 1 << 16)
+            return bytes.flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
+        }
+    }
+
+    func record(of volume: String) -> VolumeRecord? { all.first { !$0.isCopy && $0.volumes == [volume] } }
+
+    /// The copies that hold any of these volumes, the newest first.
+    func copies(of volumes: [String]) -> [VolumeRecord] {
+        all.filter { $0.isCopy && $0.volumes.contains(where: volumes.contains) }
+            .sorted { ($0.epoch, $0.time) > ($1.epoch, $1.time) }
+    }
+
+    func write(_ record: VolumeRecord) throws {
+        try PrivateFolder.make(paths.volumeRecordsFolder, in: paths)
+        let draft = "\(file(record)).\(getpid())"
+        unlink(draft)
+        try KeyFiles.create(draft, record.item.encoded())
+        guard rename(draft, file(record)) == 0 else { throw DiskRoom.failure(file(record)) }
+        try DiskRoom.syncOne(paths.volumeRecordsFolder)
+    }
+
+    func remove(_ record: VolumeRecord) { unlink(file(record)) }
+
+    /// The volume is gone, or has content that no order knows of.
+    func forget(_ volume: String) { remove(VolumeRecord(volumes: [volume], epoch: 0)) }
+
+    private func file(_ record: VolumeRecord) -> String {
+        "\(paths.volumeRecordsFolder)/\(record.isCopy ? "copy" : "volume")-\(SnapshotStore.key(of: record.volumes))"
+    }
+}
+
+extension VolumeRecord {
+    /// `42s`
+    var age: String { Amount.span(seconds: max(0, WallClock.now() - Int(time / 1_000))) }
+}

@@ -1,0 +1,106 @@
+// `mesh volume-files`: the process that reads and writes the files of volumes, with the ids that their images have.
+
+import CLinuxShims
+import Glibc
+import Primitives
+
+final class SnapshotWorker {
+    /// No verb of the command's own.
+    static let verb = "volume-files"
+
+    enum Outcome: UInt64 {
+        case same, changed, late
+    }
+
+    private let stream: FrameStream
+    private var process: pid_t = 0
+
+    static func program(_ name: String = "mesh") throws(Complaint) -> String {
+        guard let program = ProgramSearch.own(name) else {
+            throw Complaint("\(name) isn't installed", fix: "install all of mesh together")
+        }
+        return program
+    }
+
+    /// - Parameter volumes: their folders.
+    init(into store: SnapshotStore, of volumes: [String]) throws {
+        let words =
+            [try SnapshotWorker.program("mesh-launch"), "--inside-ids", try SnapshotWorker.program()]
+            + [SnapshotWorker.verb, "scan", store.folder] + volumes
+        let (own, other) = try FrameStream.pair()
+        defer { close(other.descriptor) }
+        stream = own
+        var actions = posix_spawn_file_actions_t()
+        posix_spawn_file_actions_init(&actions)
+        defer { posix_spawn_file_actions_destroy(&actions) }
+        posix_spawn_file_actions_adddup2(&actions, other.descriptor, STDIN_FILENO)
+        // The store stays locked while the worker lives, even if this process is killed.
+        posix_spawn_file_actions_adddup2(&actions, store.lock, STDOUT_FILENO)
+        let arguments = words.map { strdup($0) } + [nil]
+        defer { for argument in arguments { free(argument) } }
+        let code = posix_spawn(&process, words[0], &actions, nil, arguments, mesh_environment())
+        guard code == 0 else {
+            throw Complaint("\(words[0]) can't be started: \(errorText(code))", fix: "check its permissions")
+        }
+    }
+
+    deinit {
+        shutdown(stream.descriptor, Int32(SHUT_RDWR))
+        close(stream.descriptor)
+        if process > 0 { waitpid(process, nil, 0) }
+    }
+
+    func pass(mapped: Set<UInt64>, until deadline: Int = .max) throws -> Outcome {
+        try ask(.array([.unsigned(UInt64(deadline))] + mapped.map { CBOR.unsigned($0) }))
+    }
+
+    func save() throws { _ = try ask(.null) }
+
+    private func ask(_ request: CBOR) throws -> Outcome {
+        try? stream.send(request.encoded())
+        let answer = try? CBOR(canonical: try stream.receive(atMost: 1 << 16))
+        if case .unsigned(let number)? = answer, let outcome = Outcome(rawValue: number) { return outcome }
+        if case .array(let parts)? = answer, parts.count == 2, case .text(let what) = parts[0],
+            case .text(let fix) = parts[1]
+        {
+            throw Complaint(what, fix: fix)
+        }
+        throw Complaint("the process that reads the volume has ended", fix: "see mesh check")
+    }
+
+    // MARK: The process itself
+
+    static func run(_ words: [String]) -> Never {
+        do {
+            if words.count == 2, words[0] == "unpack" { try SnapshotUnpacking.run(words[1]) }
+            if words.count > 2, words[0] == "scan" {
+                serve(SnapshotScan(into: words[1], of: Array(words[2...])))
+            }
+            exit(0)
+        } catch {
+            StandardError.write(Complaint(error).what + "\n")
+            exit(1)
+        }
+    }
+
+    private static func serve(_ scan: SnapshotScan) {
+        let stream = FrameStream(descriptor: STDIN_FILENO)
+        while let request = try? CBOR(canonical: try stream.receive(atMost: 16 << 20)) {
+            var answer = CBOR.unsigned(Outcome.same.rawValue)
+            do {
+                if case .array(let parts) = request, case .unsigned(let deadline)? = parts.first {
+                    var mapped: Set<UInt64> = []
+                    for case .unsigned(let inode) in parts.dropFirst() { mapped.insert(inode) }
+                    if try scan.pass(mapped: mapped, until: Int(clamping: deadline)) {
+                        answer = .unsigned(Outcome.changed.rawValue)
+                    }
+                } else {
+                    try scan.save()
+                }
+            } catch is SnapshotScan.Late {
+                answer = .unsigned(Outcome.late.rawValue)
+            } catch { answer = .array([.text(Complaint(error).what), .text(Complaint(error).fix)]) }
+            try? stream.send(answer.encoded())
+        }
+    }
+}

@@ -1,0 +1,66 @@
+import ArgumentParser
+import Glibc
+import SidecarProtocol
+
+struct VolumeBackup: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "backup", abstract: "Write a volume into a tar file.",
+        discussion: """
+            With the owners that its files have in their images. Programs that write to it pause for less than a second, so \
+            that the file shows one moment, from which a database starts. That needs room for a second copy on the volume's \
+            disk; where it can't be had, the files are read as they change, with a warning. Exit codes: 0 written; 1 not so.
+            """)
+
+    @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it.") var volume: String
+    @Argument(help: "The file; it is packed where its name ends in .gz, .zst or .xz.", completion: .file())
+    var file: String
+    @OptionGroup var options: ReportOptions
+
+    func answer() throws -> Answer {
+        let paths = options.place.paths
+        let volume = try KeptVolume.named(self.volume, in: paths)
+        var folder = ComposeFolder.folder(of: volume.folder)
+        var store: SnapshotStore?
+        defer { store?.remove() }
+        var (pause, doubt) = (0, "")
+        if !VolumeWriters(of: [volume.title], in: paths).launches.isEmpty {
+            do {
+                let own = try SnapshotStore(.backup, of: [volume.title], in: paths)
+                store = own
+                // What a backup has left that was killed.
+                own.remove()
+                guard let snapshot = try Snapshot(of: [volume.title], in: own, tries: 10, paths) else {
+                    throw Snapshot.tooBusy
+                }
+                (folder, pause) = (try SnapshotUnpacking.unpack(own.folder), snapshot.pauseMilliseconds)
+            } catch { doubt = Complaint(error).what }
+        }
+        if try !pack(volume, from: folder), doubt.isEmpty { doubt = "some files changed meanwhile" }
+        var outcome = VolumeOutcome(volume, "is in \(file), \(Amount.bytes(FileStatus(file)?.size))")
+        if !doubt.isEmpty {
+            outcome.warning =
+                Table.visible("mesh: a database may not start from it: \(doubt); stop what writes them first")
+                + "\n"
+        }
+        return outcome.answer(
+            json: options.json, adding: ["consistent": .bool(doubt.isEmpty), "pause_ms": .number(pause)])
+    }
+
+    /// - Returns: false where a file has changed meanwhile.
+    private func pack(_ volume: KeptVolume, from folder: String) throws -> Bool {
+        let draft = "\(file).\(getpid())"
+        let packing =
+            ["gz": "--gzip", "tgz": "--gzip", "zst": "--zstd", "xz": "--xz"]
+            .first { file.hasSuffix("." + $0.key) }.map { [$0.value] } ?? []
+        let run = try InsideRun.run(
+            ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs"] + packing
+                + ["--force-local", "--file", draft, "--directory", folder, "--", volume.name])
+        guard run.hasSucceeded || run.status >> 8 == 1, rename(draft, file) == 0 else {
+            unlink(draft)
+            throw Complaint(
+                "\(volume.title) can't be written to \(file): \(ImageTrouble.lastWords(run.complaints))",
+                fix: "look whether the file's disk has room")
+        }
+        return run.hasSucceeded
+    }
+}

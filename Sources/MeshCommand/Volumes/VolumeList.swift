@@ -1,0 +1,109 @@
+import ArgumentParser
+import Placement
+import SidecarProtocol
+
+struct VolumeList: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "list",
+        abstract: "Show the volumes that mesh keeps, whose they are, and the ages of their copies.",
+        discussion: """
+            In a domain also those on other hosts. A name with @ is a volume that was kept aside when its service went on \
+            elsewhere. Exit codes: 0 in any case.
+            """)
+
+    @OptionGroup var options: ReportOptions
+
+    private struct Row {
+        let volume: String
+        let host: String
+        var users: [String]
+        var bytes: Int?
+        /// Nil on another host.
+        var folder: String?
+    }
+
+    func answer() throws -> Answer {
+        let paths = options.place.paths
+        let domain = DomainHosts.ofVolumes(paths)
+        let (hosts, groups) = (try domain?.all() ?? [], try domain?.groups() ?? [])
+        let own = ImageHost.ownName(paths) ?? ""
+        // This host's own records are newer than its status.
+        let held: [(host: String, record: VolumeRecord)] =
+            VolumeRecords(paths: paths).all.map { (own, $0) }
+            + hosts.filter { $0.sheet.host != own }.flatMap { host in
+                host.sheet.details.volumeRecords.map { (host.sheet.host, $0) }
+            }
+        let rows = try rows(groups, held.map(\.record).filter(\.isCopy), own: own)
+        let isWide = hosts.count > 1 || held.contains(where: \.record.isCopy)
+        var table = Table(["VOLUME", ">SIZE", "USED BY"] + (isWide ? ["HOST", "COPIES"] : []))
+        var (here, elsewhere, notes) = ([JSON](), [JSON](), "")
+        for row in rows {
+            let records = held.filter { $0.record.volumes.contains(row.volume) }.sorted { $0.host < $1.host }
+            let copies = records.filter(\.record.isCopy)
+            let isCopied = groups.contains { $0.volumes.contains(row.volume) && $0.copies > 1 }
+            let trouble =
+                records.first { $0.host == row.host && !$0.record.isCopy && isCopied }?.record.trouble ?? ""
+            let ages = copies.map { "\($0.host) (\($0.record.age) old)" }.joined(separator: ", ")
+            table.add(
+                [
+                    row.volume, Amount.bytes(row.bytes),
+                    row.users.isEmpty ? "-" : row.users.joined(separator: " "),
+                ]
+                    + (isWide ? [row.host, !ages.isEmpty ? ages : isCopied ? "none yet" : "-"] : []))
+            if !trouble.isEmpty { notes += Table.visible("\(row.volume): \(trouble)") + "\n" }
+            let facts = VolumeList.json(row, copies, trouble)
+            if row.folder == nil { elsewhere.append(facts) } else { here.append(facts) }
+        }
+        guard !options.json else {
+            return Answer(text: "\(JSON.object(["volumes": .list(here), "elsewhere": .list(elsewhere)]))\n")
+        }
+        return Answer(text: rows.isEmpty ? "No volume is kept here.\n" : table.text + notes)
+    }
+
+    private func rows(_ groups: [VolumeGroup], _ copies: [VolumeRecord], own: String) throws -> [Row] {
+        let paths = options.place.paths
+        let kept = try RunnerClient(paths)?.list() ?? []
+        var rows = KeptVolume.all(in: paths).map { volume in
+            let run = try? InsideRun.run(["du", "-sb", "--", volume.folder])
+            return Row(
+                volume: volume.title, host: own,
+                users: volume.users(kept, in: paths).map(\.workload.description),
+                bytes: run.flatMap { Int(String(decoding: $0.output.prefix { $0 != 9 }, as: UTF8.self)) },
+                folder: volume.folder)
+        }
+        for group in groups where group.home != own {
+            for volume in group.volumes {
+                let users = group.members.filter { $0.wish.volumes.contains(volume) }.map(
+                    \.wish.workload.description)
+                let bytes = copies.first { $0.volumes == [volume] }.map { Int($0.bytes) }
+                rows.append(Row(volume: volume, host: group.home, users: users, bytes: bytes))
+            }
+        }
+        // Copies of a service that was removed.
+        for copy in copies {
+            for volume in copy.volumes where !rows.contains(where: { $0.volume == volume }) {
+                rows.append(Row(volume: volume, host: copy.source, users: []))
+            }
+        }
+        return rows
+    }
+
+    private static func json(_ row: Row, _ copies: [(host: String, record: VolumeRecord)], _ trouble: String)
+        -> JSON
+    {
+        let list = copies.map { host, record -> JSON in
+            let seconds = Int(record.time / 1_000)
+            return .object([
+                "host": .text(host), "time": .text(WallClock.rfc3339(seconds)),
+                "age_seconds": .number(max(0, WallClock.now() - seconds)),
+                "epoch": .number(Int(record.epoch)),
+            ])
+        }
+        return .object([
+            "volume": .text(row.volume), "bytes": row.bytes.map { .number($0) } ?? .null,
+            "used_by": .list(row.users.map { .text($0) }), "folder": row.folder.map { .text($0) } ?? .null,
+            "host": row.host.isEmpty ? .null : .text(row.host), "copies": .list(list),
+            "trouble": trouble.isEmpty ? .null : .text(trouble),
+        ])
+    }
+}

@@ -1,0 +1,72 @@
+import ArgumentParser
+import Placement
+import SidecarProtocol
+
+struct VolumeRemove: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "remove", abstract: "Remove volumes, with all that is in them, and their copies.",
+        discussion: """
+            On a host that has only a copy of a volume, that copy is removed. Exit codes: 0 they are gone; 1 one is in use, \
+            or there is none of the name.
+            """)
+
+    @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it; one or several.") var names:
+        [String]
+    @OptionGroup var options: ReportOptions
+
+    func answer() throws -> Answer {
+        let paths = options.place.paths
+        let records = VolumeRecords(paths: paths)
+        let copied = names.filter {
+            FileStatus(KeptVolume($0, in: paths).folder) == nil && !records.copies(of: [$0]).isEmpty
+        }
+        let volumes = try names.filter { !copied.contains($0) }.map { try KeptVolume.named($0, in: paths) }
+        for volume in volumes {
+            try volume.refuseRunning(options.place)
+            try volume.refuseMounted()
+        }
+        var answer = Answer(text: "")
+        for name in copied {
+            for record in records.copies(of: [name]) {
+                try HeldCopy(of: record.volumes, paths).remove(record)
+            }
+            answer.text +=
+                VolumeOutcome(KeptVolume(name, in: paths), "this host's copy is removed").answer(
+                    json: options.json
+                ).text
+        }
+        for volume in volumes {
+            let run = try InsideRun.run(["rm", "-rf", "--", volume.folder])
+            guard run.hasSucceeded else {
+                throw Complaint(
+                    "\(volume.title) can't be removed: \(ImageTrouble.lastWords(run.complaints))",
+                    fix: "try again")
+            }
+            records.forget(volume.title)
+            answer.warning += try removeCopies(of: volume.title)
+            answer.text += VolumeOutcome(volume, "is removed").answer(json: options.json).text
+        }
+        return answer
+    }
+
+    /// Those that came from this host: a former home's volume has nothing to do with its successor's copies.
+    ///
+    /// - Returns: a line for each one that stays.
+    private func removeCopies(of volume: String) throws -> String {
+        let paths = options.place.paths
+        guard let hosts = DomainHosts.ofVolumes(paths), let own = ImageHost.ownName(paths) else { return "" }
+        let group = try hosts.groups().first { $0.volumes.contains(volume) }
+        guard group?.home ?? own == own else { return "" }
+        if let group { try SnapshotStore(.own, of: group.volumes, in: paths).remove() }
+        var left = ""
+        for host in try hosts.all()
+        where host.sheet.details.copies(of: [volume]).contains(where: { $0.source == own }) {
+            let name = host.sheet.host
+            if host.isAlive, (try? VolumeLink(to: name, paths).ask(.drop(volume: volume))) != nil { continue }
+            left +=
+                Table.visible("mesh: \(name) keeps its copy; remove it there: mesh volume remove \(volume)")
+                + "\n"
+        }
+        return left
+    }
+}

@@ -1,0 +1,49 @@
+// What a host knows about a volume that lies on it, or about its copy of another host's volumes. It keeps each record in a
+// file, and tells all of them in its status.
+
+import Primitives
+
+package struct VolumeRecord: Hashable, Sendable {
+    /// As `NAMESPACE/NAME`. A copy has all volumes that share a service, from one moment.
+    package var volumes: [String]
+    /// Of the order by which the data was written. Data of a higher epoch is newer, whatever the clocks say.
+    package var epoch: UInt64
+    /// The host that a copy came from; empty for a volume.
+    package var source = ""
+    /// The moment that a copy shows, in milliseconds since 1970 by its source's clock.
+    package var time: UInt64 = 0
+    package var bytes: UInt64 = 0
+    /// The workloads that write a copy's volumes, as `NAMESPACE/NAME`.
+    package var workloads: [String] = []
+    /// Why a volume lacks copies; empty where it has all.
+    package var trouble = ""
+
+    package init(volumes: [String], epoch: UInt64) { (self.volumes, self.epoch) = (volumes, epoch) }
+
+    package var isCopy: Bool { !source.isEmpty }
+
+    package var item: CBOR {
+        .array([
+            .array(volumes.map { .text($0) }), .unsigned(epoch), .text(source), .unsigned(time),
+            .unsigned(bytes),
+            .array(workloads.map { .text($0) }), .text(trouble),
+        ])
+    }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        guard case .array(let parts) = item, parts.count >= 7, case .unsigned(let epoch) = parts[1],
+            case .text(let source) = parts[2], case .unsigned(let time) = parts[3],
+            case .unsigned(let bytes) = parts[4], case .text(let trouble) = parts[6],
+            max(epoch, time, bytes) < 1 << 62
+        else { throw .unexpected(field: "volume record") }
+        self.init(volumes: try VolumeRecord.texts(parts[0]), epoch: epoch)
+        (self.source, self.time, self.bytes, self.trouble) = (source, time, bytes, trouble)
+        workloads = try VolumeRecord.texts(parts[5])
+    }
+
+    package static func texts(_ item: CBOR) throws(CBORError) -> [String] {
+        var fields = CBORFields()
+        fields[0] = item
+        return try fields.texts(0, "names")
+    }
+}

@@ -1,0 +1,65 @@
+import Glibc
+import Placement
+import SeededInput
+import Testing
+
+@testable import MeshCommand
+
+@Suite struct VolumeMutationTests {
+    private static func index(_ name: String = "file", parent: Int = 0, mode: UInt32 = S_IFREG)
+        -> SnapshotIndex
+    {
+        var index = SnapshotIndex()
+        index.nodes[1] = .init(
+            mode: S_IFDIR | 0o700, attributes: [.init(name: Array("user.a".utf8), value: [1])])
+        index.nodes[2] = .init(mode: S_IFLNK, content: Array("/etc".utf8))
+        index.nodes[3] = .init(mode: mode, size: 5, content: SnapshotIndex.zeroHash)
+        index.entries = [
+            .init(parent: nil, name: Array("data".utf8), node: 1),
+            .init(parent: 0, name: Array("link".utf8), node: 2),
+            .init(parent: parent, name: Array(name.utf8), node: 3),
+        ]
+        return index
+    }
+
+    private static let properties: [Mutations.Property] = [
+        (
+            "snapshot-index",
+            { bytes in
+                guard let index = try? SnapshotIndex(canonical: bytes) else { return }
+                precondition((try? SnapshotIndex(canonical: index.encoded())) == index)
+                for id in index.nodes.keys {
+                    _ = index.changedBlocks(of: id, since: VolumeMutationTests.index())
+                }
+            }
+        ),
+        (
+            "volume-message",
+            { bytes in
+                guard let message = try? VolumeMessage(canonical: bytes) else { return }
+                precondition((try? VolumeMessage(canonical: message.encoded())) == message)
+            }
+        ),
+    ]
+
+    @Test("no damage to an index or a message about volumes ends its reader")
+    func mutations() throws {
+        let messages: [VolumeMessage] = [
+            .offer(VolumeRecord(volumes: ["shop/data"], epoch: 1), digest: [1], processor: "x86_64"),
+            .renew(volume: "shop/data", to: "b", isLast: true), .adopt(volume: "shop/data", time: 7),
+            .blocks([[1, 2], [3]]), .renewed(hosts: ["b"], time: 1, pauseMilliseconds: 2),
+        ]
+        try Mutations.check("snapshot-index", of: Self.properties, from: [Self.index().encoded()])
+        try Mutations.check("volume-message", of: Self.properties, from: messages.map { $0.encoded() })
+    }
+
+    @Test("an index can name nothing outside of its volumes, and no device")
+    func staysInside() throws {
+        #expect(try SnapshotIndex(canonical: Self.index().encoded()) == Self.index())
+        let bad = [
+            Self.index(".."), Self.index("a/b"), Self.index(""), Self.index(parent: 1), Self.index(parent: 2),
+            Self.index(mode: S_IFBLK),
+        ]
+        for index in bad { #expect((try? SnapshotIndex(canonical: index.encoded())) == nil, "\(index)") }
+    }
+}

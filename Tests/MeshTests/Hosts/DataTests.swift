@@ -1,0 +1,299 @@
+// Volumes that are copied to other hosts, move there, and outlive their host.
+
+import Foundation
+import Glibc
+import Testing
+
+@Suite("Data that stays with its service", .timeLimit(.minutes(10)))
+struct DataTests {
+    private static let slow = Duration.seconds(90)
+
+    @discardableResult
+    private func succeed(_ host: Host, _ words: String...) async throws -> String {
+        let outcome = try await host.start(["mesh"] + words, as: words[0]).outcome(within: Self.slow)
+        try #require(outcome.isSuccess, "\(words): \(outcome)")
+        return outcome.output
+    }
+
+    private func join(_ guests: [Host], to host: Host, mayRun names: String = "*/*") async throws {
+        let code = try await host.invite("--may-run", names, "--hosts", "\(guests.count)")
+        for guest in guests { try await succeed(guest, "join", "--host", guest.name, code) }
+    }
+
+    /// The first host has the machine's name.
+    private func ownName(_ host: Host) async throws -> String {
+        try #require(
+            try JSON(parsing: try await succeed(host, "hosts", "--json")).list.first { $0["own"].isTrue }?[
+                "host"
+            ].text)
+    }
+
+    private func volumes(_ host: Host) async throws -> [JSON] {
+        let list = try JSON(parsing: try await succeed(host, "volume", "list", "--json"))
+        return list["volumes"].list + list["elsewhere"].list
+    }
+
+    private func holders(of volume: String, _ host: Host) async throws -> [String] {
+        try await volumes(host).first { $0["volume"].text == volume }?["copies"].list.compactMap {
+            $0["host"].text
+        } ?? []
+    }
+
+    private func waitForHosts(_ count: Int, _ host: Host) async throws {
+        try await eventually("\(count) hosts to take part") {
+            let wide = try await host.mesh("ps", "--wide", "--json").output
+            return (try? JSON(parsing: wide))?["hosts"].list.count == count
+        }
+    }
+
+    // MARK: The first host burns
+
+    private static let postgres = "/usr/lib/postgresql/15"
+
+    private static let database = """
+        export PATH=$PATH:\(postgres)/bin PGDATA=/data/pg
+        [ -d $PGDATA ] || { initdb --no-sync -U shop -A trust && echo 'host all all all trust' >>$PGDATA/pg_hba.conf; }
+        exec postgres -h '*' -k /tmp
+
+        """
+
+    /// `/cgi-bin/shop?add` takes an order; each page says how many there are.
+    private static let page = """
+        #!/bin/sh
+        [ "$QUERY_STRING" = add ] && add='insert into orders values (1);'
+        printf 'Content-Type: text/plain\\r\\n\\r\\n%s ' "$(cat /tmp/greeting)"
+        \(postgres)/bin/psql -qAt -h db -U shop postgres \\
+            -c "create table if not exists orders (n int); $add select count(*) from orders"
+
+        """
+
+    private func compose(_ host: Host, greeting: String) throws -> String {
+        try host.mesh.write(
+            """
+            name: shop
+            services:
+              db:
+                image: shop
+                user: www-data
+                command: [sh, /database]
+                stop_signal: SIGINT
+                volumes: [data:/data]
+                healthcheck: {test: [CMD, \(Self.postgres)/bin/pg_isready, -h, 127.0.0.1], interval: 5s}
+                x-mesh: {copies: 2}
+              web:
+                image: shop
+                command: [sh, -c, "echo \(greeting) >/tmp/greeting; exec busybox httpd -f -p 8080 -h /srv"]
+                stop_signal: SIGKILL
+                ports: ["8080:8080"]
+            volumes: {data: {}}
+
+            """, to: "compose.yaml")
+    }
+
+    private func shopImage(_ mesh: Mesh) async throws -> String {
+        try Skip.unlessInstalled("busybox", Self.postgres + "/bin/postgres")
+        let more = """
+            mkdir -p .\(Self.postgres)/bin .\(Self.postgres)/lib usr/share/postgresql srv/cgi-bin
+            for name in postgres initdb psql pg_isready; do
+                cp \(Self.postgres)/bin/$name .\(Self.postgres)/bin/
+                ldd \(Self.postgres)/bin/$name | grep -o '/[^ ]*' | while read -r library; do
+                    mkdir -p ".$(dirname "$library")"; [ -e ".$library" ] || cp -L "$library" ".$library"
+                done
+            done
+            cp \(Self.postgres)/lib/{plpgsql,dict_snowball}.so .\(Self.postgres)/lib/
+            cp -rL /usr/share/postgresql/15 usr/share/postgresql/; mkdir usr/share/zoneinfo
+            cp \(try mesh.write(Self.database, to: "database")) database
+            cp \(try mesh.write(Self.page, to: "page", mode: 0o755)) srv/cgi-bin/shop
+            """
+        return try await ImageMaker(mesh: mesh).make("shop", ["sh", "cat", "busybox"], more: more)
+    }
+
+    private func get(_ query: String, _ host: Host) async throws -> String {
+        let words = ["curl", "-s", "-m", "5", "http://127.0.0.1:8080/cgi-bin/shop?\(query)"]
+        return try await host.start(words, as: "curl").outcome().line
+    }
+
+    @Test("the first host burns, and the command on the screen brings back pages, data and deploys")
+    func firstHostBurns() async throws {
+        try await LocalNetwork.with("a", "b", "c") { hosts in
+            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            // The image lies on the first host alone.
+            try await succeed(a, "image", "import", try await shopImage(a.mesh), "shop")
+            let invited = try await succeed(a, "apply", "--invite", "2", try compose(a, greeting: "hello"))
+            let code = try #require(invited.split(whereSeparator: \.isWhitespace).max { $0.count < $1.count })
+            for guest in [b, c] { try await succeed(guest, "join", "--host", guest.name, String(code)) }
+            let first = try await ownName(a)
+            try await eventually("a page", within: Self.slow) { try await get("", c) == "hello 0" }
+            for number in 1...3 { #expect(try await get("add", c) == "hello \(number)") }
+            // The first copy comes by itself; the next one would take a minute.
+            let holder = try await awaited("a copy", within: Self.slow) {
+                try await holders(of: "shop/data", c).first
+            }
+            #expect(try await get("add", c) == "hello 4")
+            #expect(try await succeed(c, "volume", "copy", "shop/data").contains("copied to \(holder)"))
+            try await eventually("the image beside the copy", within: Self.slow) {
+                try await succeed(holder == "b" ? b : c, "image", "list").contains("shop")
+            }
+
+            try await a.ip("-n", a.network, "link", "set", "eth0", "down")
+            await a.kill()
+            let screen = try await awaited("the loss to be told") { () -> String? in
+                let told = try await c.mesh("ps").output
+                return told.contains("shop/db waits") ? told : nil
+            }
+            #expect(screen.contains("\(holder) has a copy, which is "), "\(screen)")
+            #expect(screen.contains("mesh hosts remove \(first)\n"), "\(screen)")
+            let removed = try await succeed(c, "hosts", "remove", first)
+            #expect(removed.contains("shop/db begins with the newest copy, which is "), "\(removed)")
+            try await eventually("the data", within: Self.slow) { try await get("", c) == "hello 4" }
+            #expect(try await get("add", c) == "hello 5")
+            try await succeed(c, "apply", try compose(c, greeting: "again"))
+            try await eventually("the new version") { try await get("", b) == "again 5" }
+            try await eventually("a new copy", within: Self.slow) {
+                try await holders(of: "shop/data", c) == [holder == "b" ? "c" : "b"]
+            }
+        }
+    }
+
+    // MARK: Moves and cuts
+
+    /// A service with two volumes on the first host, and another one that shares one of them.
+    ///
+    /// - Returns: the folder in which it acknowledges rows.
+    private func startLedger(on host: Host, copies: Int) async throws -> String {
+        let out = host.mesh.makeFolder("out")
+        try await succeed(host, "image", "import", try await Ledger.image(host.mesh), "ledger")
+        let file = try host.mesh.write(
+            """
+            name: bank
+            services:
+              ledger:
+                image: ledger
+                command: [sh, /ledger]
+                volumes: [data:/data, notes:/srv, "\(out):/out"]
+                x-mesh: {copies: \(copies)}
+              clerk:
+                image: ledger
+                command: [sh, -c, "echo started >>/srv/starts; trap 'exit 0' TERM; sleep infinity & wait"]
+                volumes: [notes:/srv]
+            volumes: {data: {}, notes: {}}
+
+            """, to: "compose.yaml")
+        try await succeed(host, "apply", "--invite", "1", file)
+        try await grows(out)
+        return out
+    }
+
+    private func grows(_ out: String) async throws {
+        let count = Ledger.acknowledged(in: out).count
+        try await eventually("more rows", within: Self.slow) {
+            Ledger.acknowledged(in: out).count > count + 1
+        }
+    }
+
+    private func folders(_ host: Host) -> [String] {
+        ((try? FileManager.default.contentsOfDirectory(atPath: host.mesh.state + "/volumes/bank")) ?? [])
+            .sorted()
+    }
+
+    @Test(
+        "a move and a drain take all volumes and services along, lose no row, and pass over a host that may not have them"
+    )
+    func moves() async throws {
+        try await LocalNetwork.with("a", "b", "guest") { hosts in
+            let (a, b, guest) = (hosts[0], hosts[1], hosts[2])
+            let out = try await startLedger(on: a, copies: 1)
+            try await join([b], to: a)
+            try await join([guest], to: a, mayRun: "other/*")
+            try await waitForHosts(3, b)
+            let refused = try await b.mesh("volume", "move", "bank/data", "guest")
+            #expect(
+                refused.ending == .exited(1) && refused.error.contains("guest: it wasn't invited"),
+                "\(refused)")
+            let keyless = try await guest.mesh("volume", "move", "bank/data", "b")
+            #expect(keyless.ending == .exited(1) && keyless.error.contains("no operator's key"), "\(keyless)")
+
+            let moved = try await succeed(b, "volume", "move", "data", "b")
+            #expect(moved.hasPrefix("bank/clerk, bank/ledger: has moved to b with its data"), "\(moved)")
+            try await grows(out)
+            #expect(folders(b) == ["data", "notes"])
+            try await eventually("the room to be given back") { folders(a).isEmpty }
+
+            try await succeed(a, "drain", "b")
+            try await grows(out)
+            let starts = try String(
+                contentsOfFile: a.mesh.state + "/volumes/bank/notes/starts", encoding: .utf8)
+            #expect(starts == "started\nstarted\nstarted\n")
+            // A lost row, or a second writer, would repeat a number.
+            let numbers = Ledger.acknowledged(in: out)
+            #expect(zip(numbers, numbers.dropFirst()).allSatisfy { $0 < $1 }, "\(numbers)")
+            #expect(!FileManager.default.fileExists(atPath: guest.mesh.state + "/volumes/.snapshots"))
+        }
+    }
+
+    @Test("a full disk leaves the older copy whole, and a home that was cut off keeps its last writes aside")
+    func badDays() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b) = (hosts[0], hosts[1])
+            let disk = b.mesh.state + "/volumes"
+            try await b.succeed(["mkdir", "-p", "-m", "700", b.mesh.state, disk])
+            try await b.succeed(["mount", "-t", "tmpfs", "-o", "size=16m,mode=700", "mesh-test", disk])
+            defer { umount2(disk, Int32(MNT_DETACH)) }
+            let out = try await startLedger(on: a, copies: 2)
+            try await join([b], to: a)
+            let first = try await ownName(a)
+            try await eventually("a copy", within: Self.slow) {
+                try await holders(of: "bank/data", a) == ["b"]
+            }
+            let copied = Ledger.acknowledged(in: out).count
+            try await succeed(a, "volume", "copy", "data")
+
+            try Data(repeating: 1, count: 20 << 20).write(
+                to: URL(filePath: a.mesh.state + "/volumes/bank/notes/large"))
+            let full = try await a.mesh("volume", "copy", "data")
+            #expect(full.ending == .exited(1) && full.error.contains("b: the disk has "), "\(full)")
+            try await eventually("the reason on the other host") {
+                try await succeed(b, "volume", "list").contains(
+                    "bank/data: 1 of 2 copies are up to date: b: the disk has ")
+            }
+            let stays = try await b.mesh("volume", "move", "data", "b")
+            #expect(stays.ending == .exited(1) && stays.error.contains("stays on \(first)"), "\(stays)")
+            try await eventually("the image beside the copy") {
+                try await succeed(b, "image", "list").contains("ledger")
+            }
+
+            try await a.ip("-n", a.network, "link", "set", "eth0", "down")
+            try await eventually("the loss to be told") {
+                try await b.mesh("ps").output.contains("bank/ledger waits")
+            }
+            let begun = try await succeed(b, "drain", first, "--off")
+            #expect(begun.contains("bank/clerk begins with the newest copy"), "\(begun)")
+            try await eventually("both services on b", within: Self.slow) {
+                try JSON(parsing: try await b.mesh("ps", "--json").output)["workloads"].list.count {
+                    $0["workload"].text?.hasPrefix("bank/") == true && $0["state"].text == "running"
+                } == 2
+            }
+            try await succeed(b, "volume", "backup", "bank/data", "data.tar")
+            #expect(try await Ledger.rows(inBackup: "data.tar", b.mesh) >= copied)
+
+            try await a.ip("-n", a.network, "link", "set", "eth0", "up")
+            try await eventually("the former volumes to be kept aside", within: Self.slow) {
+                folders(a).count { $0.contains("@") } == 2
+            }
+            let notes = try #require(folders(a).first { $0.hasPrefix("notes@") })
+            #expect(FileManager.default.fileExists(atPath: "\(a.mesh.state)/volumes/bank/\(notes)/large"))
+            #expect(try await succeed(a, "volume", "list").contains("bank/\(notes)"))
+
+            // Removing a volume ends its copies.
+            try await succeed(b, "uncordon", first)
+            try await eventually("a copy on the former home", within: Self.slow) {
+                try await holders(of: "bank/data", b) == [first]
+            }
+            try await succeed(b, "rm", "bank/ledger", "bank/clerk")
+            try await eventually("the volumes to be free") {
+                try await b.mesh("volume", "remove", "bank/data", "bank/notes").isSuccess
+            }
+            #expect(try await volumes(a).allSatisfy { $0["volume"].text?.contains("@") == true })
+        }
+    }
+}
