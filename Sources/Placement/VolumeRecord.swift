@@ -4,6 +4,19 @@
 import Primitives
 
 package struct VolumeRecord: Hashable, Sendable {
+    /// How the backups of a volume have gone. Times are in seconds since 1970, and 0 for never.
+    package struct Backups: Hashable, Sendable {
+        package var time: UInt64 = 0
+        /// When one was last restored, to see that it can be.
+        package var trialTime: UInt64 = 0
+        /// When this host found backups that another volume of the name has left. The schedule counts from then.
+        package var foundTime: UInt64 = 0
+        /// Why the last one failed; empty where it didn't.
+        package var trouble = ""
+
+        package init() {}
+    }
+
     /// As `NAMESPACE/NAME`. A copy has all volumes that share a service, from one moment.
     package var volumes: [String]
     /// Of the order by which the data was written. Data of a higher epoch is newer, whatever the clocks say.
@@ -17,6 +30,7 @@ package struct VolumeRecord: Hashable, Sendable {
     package var workloads: [String] = []
     /// Why a volume lacks copies; empty where it has all.
     package var trouble = ""
+    package var backups = Backups()
 
     package init(volumes: [String], epoch: UInt64) { (self.volumes, self.epoch) = (volumes, epoch) }
 
@@ -27,6 +41,8 @@ package struct VolumeRecord: Hashable, Sendable {
             .array(volumes.map { .text($0) }), .unsigned(epoch), .text(source), .unsigned(time),
             .unsigned(bytes),
             .array(workloads.map { .text($0) }), .text(trouble),
+            .unsigned(backups.time), .unsigned(backups.trialTime), .text(backups.trouble),
+            .unsigned(backups.foundTime),
         ])
     }
 
@@ -39,6 +55,12 @@ package struct VolumeRecord: Hashable, Sendable {
         self.init(volumes: try VolumeRecord.texts(parts[0]), epoch: epoch)
         (self.source, self.time, self.bytes, self.trouble) = (source, time, bytes, trouble)
         workloads = try VolumeRecord.texts(parts[5])
+        guard parts.count >= 11, case .unsigned(let made) = parts[7], case .unsigned(let tried) = parts[8],
+            case .text(let failure) = parts[9], case .unsigned(let found) = parts[10],
+            max(made, tried, found) < 1 << 40
+        else { return }
+        (backups.time, backups.trialTime, backups.trouble) = (made, tried, failure)
+        backups.foundTime = found
     }
 
     package static func texts(_ item: CBOR) throws(CBORError) -> [String] {

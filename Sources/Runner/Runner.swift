@@ -114,7 +114,7 @@ final class Runner {
                 carryOut(keeper.close(at: Runner.now()))
             }
             killLateEndings(at: Runner.now())
-            volumeAgent.tend(placing?.placer, launch, at: Runner.now())
+            volumeAgent.tend(own, placing, launch, at: Runner.now())
             if isEnding || isClosing && !keeper.kept.values.contains(where: \.phase.isEnding) { return }
             if isIdle(at: Runner.now()) { return }
             let count = mesh_epoll_wait(epoll, &tokens, 64, timeout())
@@ -139,7 +139,7 @@ final class Runner {
         let leanAt = isLean ? nil : now + .seconds(5)
         let times = [
             keeper.next, nextEnding, own.next, placing?.next, nextScheduled(at: now), scaling.next, idleUntil,
-            leanAt,
+            leanAt, volumeAgent.next(at: now),
         ]
         guard let next = times.compactMap({ $0 }).min() else { return -1 }
         let left = next - now

@@ -21,6 +21,7 @@ struct Check: Verb {
         findings += ReachChecks.findings(paths)
         findings += OperatingHosts.findings(paths)
         findings += InstanceChecks.findings(paths)
+        findings += VolumeChecks.findings(paths)
         findings += PolicyChecks.findings(paths)
         let exitCode: Int32 = findings.contains { $0.state == .bad } ? 1 : 0
         if options.json {

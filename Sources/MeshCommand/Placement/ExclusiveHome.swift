@@ -17,8 +17,9 @@ enum ExclusiveHome {
     static func settle(_ wish: inout Wish, former: Wish?, _ hosts: DomainHosts) throws {
         guard isNeeded(by: wish) else { return }
         wish.place.isExclusive = true
-        wish.place.data.epoch = former?.place.data.epoch ?? 0
         let all = try hosts.all()
+        wish.place.data.epoch =
+            former?.place.data.epoch ?? VolumeGroup.highestEpoch(of: wish.volumes, all.map(\.sheet))
         let other = former == nil ? all.first { $0.sheet.details.own.contains(wish.workload) } : nil
         if let other {
             throw Complaint(

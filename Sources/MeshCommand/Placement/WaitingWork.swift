@@ -85,7 +85,8 @@ struct WaitingWork {
         guard let copy = copies.living(but: work.home) else {
             return [
                 "once \(work.home) is back, \(comeback)",
-                "from a backup: mesh volume restore on another host, and then \(command)",
+                "from a backup: mesh volume restore\(work.place.data.backup == nil ? "" : " --backup \(work.volumes[0])") on another host,"
+                    + " and then \(command)",
                 "with an empty volume: \(command) --empty \(work.workload)",
             ]
         }

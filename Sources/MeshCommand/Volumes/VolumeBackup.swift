@@ -4,7 +4,8 @@ import SidecarProtocol
 
 struct VolumeBackup: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "backup", abstract: "Write a volume into a tar file.",
+        commandName: "backup",
+        abstract: "Write a volume into a tar file, or back it up as its service's file says.",
         discussion: """
             With the owners that its files have in their images. Programs that write to it pause for less than a second, so \
             that the file shows one moment, from which a database starts. That needs room for a second copy on the volume's \
@@ -12,13 +13,16 @@ struct VolumeBackup: Verb {
             """)
 
     @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it.") var volume: String
-    @Argument(help: "The file; it is packed where its name ends in .gz, .zst or .xz.", completion: .file())
-    var file: String
+    @Argument(
+        help: "The file; it is packed where its name ends in .gz, .zst or .xz. Without it, as backup: says.",
+        completion: .file())
+    var file: String?
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
         let paths = options.place.paths
         let volume = try KeptVolume.named(self.volume, in: paths)
+        guard let file else { return try backUp(volume, paths) }
         var folder = ComposeFolder.folder(of: volume.folder)
         var store: SnapshotStore?
         defer { store?.remove() }
@@ -35,7 +39,9 @@ struct VolumeBackup: Verb {
                 (folder, pause) = (try SnapshotUnpacking.unpack(own.folder), snapshot.pauseMilliseconds)
             } catch { doubt = Complaint(error).what }
         }
-        if try !pack(volume, from: folder), doubt.isEmpty { doubt = "some files changed meanwhile" }
+        if try !pack(volume, from: folder, into: file), doubt.isEmpty {
+            doubt = "some files changed meanwhile"
+        }
         var outcome = VolumeOutcome(volume, "is in \(file), \(Amount.bytes(FileStatus(file)?.size))")
         if !doubt.isEmpty {
             outcome.warning =
@@ -46,8 +52,22 @@ struct VolumeBackup: Verb {
             json: options.json, adding: ["consistent": .bool(doubt.isEmpty), "pause_ms": .number(pause)])
     }
 
+    private func backUp(_ volume: KeptVolume, _ paths: MeshPaths) throws -> Answer {
+        let own = ImageHost.ownName(paths)
+        let group = try VolumeGroup.known(paths).first {
+            $0.volumes.contains(volume.title) && ($0.home.isEmpty || $0.home == own)
+        }
+        guard let backup = group.flatMap({ ScheduledBackup($0, paths) }) else {
+            throw Complaint(
+                "no service of this host backs \(volume.title) up",
+                fix: "name a file, or write backup: into the service's", exitCode: 64)
+        }
+        try backup.run(isForced: true)
+        return VolumeOutcome(volume, "is backed up").answer(json: options.json)
+    }
+
     /// - Returns: false where a file has changed meanwhile.
-    private func pack(_ volume: KeptVolume, from folder: String) throws -> Bool {
+    private func pack(_ volume: KeptVolume, from folder: String, into file: String) throws -> Bool {
         let draft = "\(file).\(getpid())"
         let packing =
             ["gz": "--gzip", "tgz": "--gzip", "zst": "--zstd", "xz": "--xz"]

@@ -23,7 +23,12 @@ struct VolumeRestore: Verb {
             """)
 
     @Argument(help: "NAMESPACE/NAME.") var volume: String
-    @Argument(help: "The tar file.", completion: .file()) var file: String?
+    @Argument(
+        help: "The tar file; with --backup the repository, if not that of the service's file.",
+        completion: .file())
+    var file: String?
+    @Flag(help: "Restore all volumes of the newest backup of backup:. Those that lie here are kept aside.")
+    var backup = false
     @OptionGroup var options: ReportOptions
 
     /// What it was called that was packed doesn't matter: its files are the volume's.
@@ -59,6 +64,10 @@ struct VolumeRestore: Verb {
         let volume = KeptVolume(
             namespace: parts[0], name: parts[1], folder: paths.volumeFolder(parts[1], of: parts[0]))
         try volume.refuseRunning(options.place)
+        if backup {
+            let (volumes, age) = try BackupRestore.restore(volume, from: file, options.place)
+            return answer(volumes, "is as it was backed up \(Amount.span(seconds: age)) ago")
+        }
         guard let file else { return try useCopy(volume, paths) }
         guard FileStatus(file) != nil else {
             throw Complaint("\(file) can't be read: \(errorText(errno))", fix: "check its name")
@@ -81,11 +90,13 @@ struct VolumeRestore: Verb {
                 exitCode: 64)
         }
         try HeldCopy(of: record.volumes, paths).adopt(record, only: record.volumes)
-        let outcome = "is as it was on \(record.source) \(record.age) ago"
-        return Answer(
-            text: record.volumes.map {
-                VolumeOutcome(KeptVolume($0, in: paths), outcome).answer(json: options.json).text
-            }.joined())
+        return answer(
+            record.volumes.map { KeptVolume($0, in: paths) },
+            "is as it was on \(record.source) \(record.age) ago")
+    }
+
+    private func answer(_ volumes: [KeptVolume], _ outcome: String) -> Answer {
+        Answer(text: volumes.map { VolumeOutcome($0, outcome).answer(json: options.json).text }.joined())
     }
 
     private func restore(_ volume: KeptVolume, from file: String, _ paths: MeshPaths) throws(Complaint) {

@@ -1,5 +1,5 @@
-// Keeps `mesh volume-agent` running once a domain of several hosts has volumes. It copies and moves them, outside of the
-// runner's loop, and ends with the runner.
+// Keeps `mesh volume-agent` running once there are backups to make, or volumes in a domain of several hosts. It does that work
+// outside of the runner's loop, and ends with the runner.
 
 import CLinuxShims
 import Glibc
@@ -9,26 +9,34 @@ import SidecarProtocol
 
 struct VolumeAgentProcess {
     private var process: pid_t?
+    /// When one that has ended is started again.
+    private var startsAt: MonotonicTime?
     private var looksAt = MonotonicTime(nanoseconds: 0)
 
-    /// - Parameter placer: nil where this host is in no domain.
-    mutating func tend(_ placer: HostPlacer?, _ launch: Launch, at now: MonotonicTime) {
-        guard now >= looksAt else { return }
-        looksAt = now + .milliseconds(500)
+    /// When the runner has to wake for it: its end isn't an event.
+    func next(at now: MonotonicTime) -> MonotonicTime? { process == nil ? startsAt : now + .seconds(60) }
+
+    /// - Parameter domain: nil where this host is in none.
+    mutating func tend(_ own: Placing, _ domain: Placing?, _ launch: Launch, at now: MonotonicTime) {
         if let running = process, waitpid(running, nil, WNOHANG) != 0 {
-            (process, looksAt) = (nil, now + .seconds(5))
-            return
+            (process, startsAt) = (nil, now + .seconds(5))
         }
-        guard let placer, !placer.others.isEmpty else {
-            if placer == nil, let process { kill(process, SIGTERM) }
-            return
-        }
-        guard process == nil,
-            ([placer.sheet] + placer.others).contains(where: {
+        if let due = startsAt, due <= now { startsAt = nil }
+        guard process == nil, startsAt == nil else { return }
+        var isNeeded = VolumeAgentProcess.hasBackups(own)
+        if let domain, now >= looksAt {
+            looksAt = now + .milliseconds(500)
+            let others = domain.placer.others
+            let hasData = ([domain.placer.sheet] + others).contains {
                 !$0.volumes.isEmpty || !$0.details.volumeRecords.isEmpty
-            })
-        else { return }
-        process = VolumeAgentProcess.start(launch)
+            }
+            if hasData && !others.isEmpty || VolumeAgentProcess.hasBackups(domain) { isNeeded = true }
+        }
+        if isNeeded { process = VolumeAgentProcess.start(launch) }
+    }
+
+    private static func hasBackups(_ placing: Placing) -> Bool {
+        placing.works.values.contains { $0.place.data.backup != nil }
     }
 
     private static func start(_ launch: Launch) -> pid_t? {

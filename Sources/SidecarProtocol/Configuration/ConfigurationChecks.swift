@@ -32,6 +32,9 @@ extension WorkloadConfiguration {
         if let error = place.contradiction {
             found.append(Contradiction(key: "instances", index: 0, error: error))
         }
+        if let error = place.data.backup?.contradiction {
+            found.append(Contradiction(key: "backup", index: 0, error: error))
+        }
         found += channelsWithout()
         return found
     }

@@ -168,5 +168,20 @@ extension ConfigurationKey {
             """,
             value: { .text("\($0)") },
             read: { (text, _) throws(ConfigurationError) in try DataSettings.copies(text) }),
+        ConfigurationKey(
+            name: "backup", form: .pairs, change: .ofKeeping, flag: nil,
+            example: "{to: /mnt/backups, password: long-and-secret}",
+            explanation: """
+                Encrypted backups of its named volumes by restic, `to` a folder or a repository such as `s3:…`. `at` is a time as \
+                `schedule` has it, daily without it; `keep` the number of backups that stay, 7 without it; `before` a shell's \
+                command that runs in the workload first. Keys that begin with `AWS_` or `B2_` are variables for restic.
+                """,
+            read: { (text, _, configuration) throws(ConfigurationError) in
+                try BackupSettings.read(text, into: &configuration.place.data.backup)
+            },
+            value: { $0.place.data.backup?.value ?? .text("none") },
+            differs: { $0.place.data.backup != $1.place.data.backup },
+            copy: { $1.place.data.backup = $0.place.data.backup },
+            extend: { $1.place.data.backup = $0.place.data.backup }),
     ]
 }

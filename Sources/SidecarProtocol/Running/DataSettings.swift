@@ -7,6 +7,7 @@ package struct DataSettings: Hashable, Sendable {
     package var copies: UInt64 = 1
     /// Rises each time that the data gets another home. `mesh` sets it, never a file.
     package var epoch: UInt64 = 0
+    package var backup: BackupSettings?
 
     package init() {}
 
@@ -19,13 +20,14 @@ package struct DataSettings: Hashable, Sendable {
         return number
     }
 
-    var item: CBOR { .array([.unsigned(copies), .unsigned(epoch)]) }
+    var item: CBOR { .array([.unsigned(copies), .unsigned(epoch), backup?.item ?? .null]) }
 
     init(_ item: CBOR) throws(CBORError) {
         guard case .array(let parts) = item, parts.count >= 2, case .unsigned(let copies) = parts[0],
             case .unsigned(let epoch) = parts[1], copies > 0
         else { throw .unexpected(field: "copies") }
         (self.copies, self.epoch) = (copies, epoch)
+        if parts.count > 2 { backup = BackupSettings(parts[2]) }
     }
 }
 

@@ -26,7 +26,11 @@ struct ConfigurationTableTests {
         for key in ConfigurationKey.all where key.form != .schema && key.form != .command {
             var read = WorkloadConfiguration(workload: try WorkloadName(namespace: "default", name: "w"))
             let before = read
-            try key.read(key.example, names, &read)
+            let pairs = key.example.dropFirst().dropLast().split(separator: ", ").map {
+                String($0.replacing(": ", with: "="))
+            }
+            let isMapping = key.form == .pairs && key.example.hasPrefix("{")
+            for text in isMapping ? pairs : [key.example] { try key.read(text, names, &read) }
             #expect(key.differs(before, read), "\(key.name): the example is the default")
             for other in ConfigurationKey.all where other.name != key.name {
                 #expect(!other.differs(before, read), "\(key.name) changes \(other.name)")

@@ -128,10 +128,8 @@ struct CopySender {
     private static func note(_ trouble: String, _ group: VolumeGroup, _ paths: MeshPaths) {
         let records = VolumeRecords(paths: paths)
         let text = String(trouble.prefix(500))
-        for volume in group.volumes {
-            guard var record = records.record(of: volume), record.trouble != text else { continue }
-            record.trouble = text
-            try? records.write(record)
+        for volume in group.volumes where records.record(of: volume) != nil {
+            try? records.update(volume) { $0.trouble = text }
         }
     }
 

@@ -55,6 +55,20 @@ extension KeptVolume {
         self.init(namespace: namespace, name: name, folder: paths.volumeFolder(name, of: namespace))
     }
 
+    /// Makes the folder of its name in `tree` the volume, and keeps a former one aside.
+    func take(from tree: String, _ paths: MeshPaths) throws {
+        let home = ComposeFolder.folder(of: folder)
+        try PrivateFolder.make(home, in: paths)
+        try setAside(paths)
+        let run = try InsideRun.run(["mv", "-T", "--", "\(tree)/\(name)", folder])
+        guard run.hasSucceeded else {
+            throw Complaint(
+                "\(title) can't be made: \(ImageTrouble.lastWords(run.complaints))",
+                fix: "check the room on the disk")
+        }
+        for changed in [home, paths.volumesFolder] { try DiskRoom.syncOne(changed) }
+    }
+
     /// Renames it to `data@a-20261224-120300`, which no workload can mount.
     func setAside(_ paths: MeshPaths) throws {
         if FileStatus(folder, followsLink: false) != nil {

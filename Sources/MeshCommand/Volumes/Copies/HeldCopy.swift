@@ -161,19 +161,7 @@ struct HeldCopy {
         }
         let tree = try SnapshotUnpacking.unpack(taken.folder)
         let records = VolumeRecords(paths: paths)
-        for volume in kept {
-            let home = ComposeFolder.folder(of: volume.folder)
-            try PrivateFolder.make(home, in: paths)
-            try volume.setAside(paths)
-            let run = try InsideRun.run(["mv", "-T", "--", "\(tree)/\(volume.name)", volume.folder])
-            guard run.hasSucceeded else {
-                throw Complaint(
-                    "\(volume.title) can't be made: \(ImageTrouble.lastWords(run.complaints))",
-                    fix: "check the room on the disk")
-            }
-            try DiskRoom.syncOne(home)
-        }
-        try DiskRoom.syncOne(paths.volumesFolder)
+        for volume in kept { try volume.take(from: tree, paths) }
         records.remove(record)
         for volume in kept { try records.write(VolumeRecord(volumes: [volume.title], epoch: record.epoch)) }
         taken.remove()

@@ -1,5 +1,5 @@
-// `mesh volume-agent`: this host's part in copying and moving volumes. The runner starts it once a domain of several hosts has
-// volumes, and it ends with the runner.
+// `mesh volume-agent`: this host's part in copying, moving and backing up volumes. The runner starts it once there are
+// backups to make, or volumes in a domain of several hosts, and it ends with the runner.
 //
 // Theory of operation
 //
@@ -18,30 +18,31 @@ final class VolumeAgent {
     private static let lookMilliseconds = 2_000
     private static let renewalMilliseconds = 60_000
     private static let retryMilliseconds = 15_000
+    private static let backupRetryMilliseconds = 600_000
     private static let connectionsMaximum = 32
 
     private struct Job {
         var process: pid_t?
         /// By `monotonicMilliseconds`.
         var due: Int
+        /// The wait after a failure.
+        let retry: Int
     }
 
     private let paths = MeshPaths.current()
-    private let host: String
-    private let socket: VolumeSocket
+    /// Empty, and without a socket, while this host is alone.
+    private var host = ""
+    private var socket: VolumeSocket?
     private var jobs: [String: Job] = [:]
     private var connections: Set<pid_t> = []
 
     static func run() -> Never {
-        do {
-            let paths = MeshPaths.current()
-            guard let host = ImageHost.ownName(paths) else { exit(1) }
-            try VolumeAgent(host, try VolumeSocket(listeningAs: host, paths)).serve()
-        } catch { log("no volumes are copied", error) }
+        do { try VolumeAgent().serve() } catch { log("no volumes are copied", error) }
         exit(1)
     }
 
-    private init(_ host: String, _ socket: VolumeSocket) { (self.host, self.socket) = (host, socket) }
+    /// Its listener, and the channel to the workload behind that.
+    private var descriptors: [Int32] { [socket?.descriptor ?? -1, socket?.launch.channel ?? -1] }
 
     private static func log(_ subject: String, _ error: any Error) {
         StandardError.write(
@@ -51,7 +52,7 @@ final class VolumeAgent {
     private func serve() throws {
         var looksAt = 0
         while true {
-            var polled = [socket.descriptor, socket.launch.channel].map {
+            var polled = descriptors.map {
                 pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
             }
             poll(&polled, 2, Int32(clamping: max(0, looksAt - monotonicMilliseconds())))
@@ -62,7 +63,9 @@ final class VolumeAgent {
             if polled[0].revents != 0 { accept() }
             guard monotonicMilliseconds() >= looksAt else { continue }
             looksAt = monotonicMilliseconds() + VolumeAgent.lookMilliseconds
-            _ = socket.launch.news()
+            _ = socket?.launch.news()
+            // The host has left its domain.
+            if socket != nil, ImageHost.ownName(paths) != host { return }
             do { try look() } catch { VolumeAgent.log("volumes", error) }
         }
     }
@@ -70,7 +73,7 @@ final class VolumeAgent {
     // MARK: Processes
 
     private func accept() {
-        let connection = Glibc.accept(socket.descriptor, nil, nil)
+        let connection = Glibc.accept(descriptors[0], nil, nil)
         guard connection >= 0 else { return }
         defer { close(connection) }
         _ = fcntl(connection, F_SETFD, FD_CLOEXEC)
@@ -84,7 +87,7 @@ final class VolumeAgent {
         let child = mesh_fork()
         guard child == 0 else { return child > 0 ? child : nil }
         mesh_set_parent_death_signal(SIGKILL)
-        for descriptor in [socket.descriptor, socket.launch.channel] { close(descriptor) }
+        for descriptor in descriptors { close(descriptor) }
         do { try body() } catch {
             VolumeAgent.log(subject, error)
             _exit(1)
@@ -93,12 +96,12 @@ final class VolumeAgent {
     }
 
     /// Runs a job unless it runs, or has run within the last minute.
-    private func start(_ name: String, _ body: () throws -> Void) {
+    private func start(_ name: String, retry: Int = retryMilliseconds, _ body: () throws -> Void) {
         let now = monotonicMilliseconds()
         if let job = jobs[name], job.process != nil || now < job.due { return }
         jobs[name] = Job(
             process: fork(name, body),
-            due: now + VolumeAgent.renewalMilliseconds - VolumeAgent.lookMilliseconds)
+            due: now + VolumeAgent.renewalMilliseconds - VolumeAgent.lookMilliseconds, retry: retry)
     }
 
     private func reap() {
@@ -106,8 +109,9 @@ final class VolumeAgent {
         while case let child = waitpid(-1, &status, WNOHANG), child > 0 {
             connections.remove(child)
             guard let (name, job) = jobs.first(where: { $0.value.process == child }) else { continue }
-            let retry = monotonicMilliseconds() + VolumeAgent.retryMilliseconds
-            jobs[name] = Job(process: nil, due: status == 0 ? job.due : retry)
+            jobs[name] = Job(
+                process: nil, due: status == 0 ? job.due : monotonicMilliseconds() + job.retry,
+                retry: job.retry)
         }
         jobs = jobs.filter { $0.value.process != nil || $0.value.due > monotonicMilliseconds() }
     }
@@ -115,8 +119,24 @@ final class VolumeAgent {
     // MARK: Decisions
 
     private func look() throws {
-        guard let domain = DomainHosts.ofVolumes(paths) else { return }
-        let (hosts, groups) = (try domain.all(), try domain.groups())
+        let known = try VolumeGroup.known(paths)
+        // Its questions would keep an idle runner alive.
+        if DomainHosts.running(paths) == nil, known.allSatisfy({ $0.backupOwner == nil }) { exit(0) }
+        let own = ImageHost.ownName(paths)
+        for group in known where group.home.isEmpty || group.home == own {
+            guard let backup = ScheduledBackup(group, paths), backup.isDue else { continue }
+            // Changed settings are tried at once.
+            let name =
+                "the backup of \(group.title) (\(UInt16(truncatingIfNeeded: backup.settings.hashValue)))"
+            start(name, retry: VolumeAgent.backupRetryMilliseconds) { try backup.run(isForced: false) }
+        }
+        guard let hosts = try DomainHosts.ofVolumes(paths)?.all(), let own else { return }
+        if socket == nil, hosts.count > 1 { socket = try VolumeSocket(listeningAs: own, paths) }
+        host = own
+        try look(at: known.filter { !$0.home.isEmpty }, hosts)
+    }
+
+    private func look(at groups: [VolumeGroup], _ hosts: [DomainHosts.Host]) throws {
         let records = VolumeRecords(paths: paths)
         for group in groups {
             if group.home == host {
@@ -144,7 +164,7 @@ final class VolumeAgent {
     private func tend(_ group: VolumeGroup, _ hosts: [DomainHosts.Host], _ records: VolumeRecords) throws {
         let here = group.volumes.filter { FileStatus(KeptVolume($0, in: paths).folder) != nil }
         for volume in here where records.record(of: volume).map({ $0.epoch < group.epoch }) ?? true {
-            try records.write(VolumeRecord(volumes: [volume], epoch: group.epoch))
+            try records.update(volume) { $0.epoch = group.epoch }
         }
         guard !here.isEmpty, let own = hosts.first(where: { $0.sheet.host == host })?.sheet else { return }
         guard group.copies > 1 else { return tidy(group, hosts) }

@@ -20,10 +20,10 @@ struct VolumeGroup {
     var copies: Int { Int(clamping: members.map(\.wish.place.data.copies).max() ?? 1) }
     var epoch: UInt64 { members.map(\.wish.place.data.epoch).max() ?? 0 }
 
-    /// Of workloads that have a home. Pure.
+    /// Pure.
     static func all(of members: [Member]) -> [VolumeGroup] {
         var groups: [VolumeGroup] = []
-        for member in members where !member.wish.place.home.isEmpty {
+        for member in members {
             func shares(_ group: VolumeGroup) -> Bool {
                 group.home == member.wish.place.home
                     && group.volumes.contains(where: member.wish.volumes.contains)
@@ -32,6 +32,12 @@ struct VolumeGroup {
             groups = groups.filter { !shares($0) } + [joined]
         }
         return groups
+    }
+
+    /// Those of this host's own orders, which have no home, and those of the domain.
+    static func known(_ paths: MeshPaths) throws -> [VolumeGroup] {
+        guard let runner = try RunnerClient(paths) else { return [] }
+        return try DomainHosts(own: runner).groups() + (DomainHosts.ofVolumes(paths)?.groups() ?? [])
     }
 
     /// Whether the files of all members let them run there.
@@ -56,15 +62,19 @@ struct VolumeGroup {
         }.sorted { rank($0) < rank($1) }.map(\.host)
     }
 
+    static func highestEpoch(of volumes: [String], _ hosts: [HostSheet]) -> UInt64 {
+        hosts.flatMap(\.details.volumeRecords).filter { $0.volumes.contains(where: volumes.contains) }.map(
+            \.epoch
+        ).max() ?? 0
+    }
+
     /// Gives all members another home, in an epoch above all that any host has seen.
     func rehome(on host: String, _ hosts: DomainHosts) throws {
         let former = try hosts.placed().formerHosts.compactMap { try? HostSheet(canonical: $0) }
-        let volumes = volumes
-        let seen = (try hosts.all().map(\.sheet) + former).flatMap(\.details.volumeRecords)
-            .filter { $0.volumes.contains(where: volumes.contains) }.map(\.epoch)
+        let seen = VolumeGroup.highestEpoch(of: volumes, try hosts.all().map(\.sheet) + former)
         for var member in members {
             member.wish.place.home = host
-            if !volumes.isEmpty { member.wish.place.data.epoch = max(epoch, seen.max() ?? 0) + 1 }
+            if !volumes.isEmpty { member.wish.place.data.epoch = max(epoch, seen) + 1 }
             try hosts.send(.run(member.wish, isStopped: member.isStopped, turn: member.turn))
         }
     }
@@ -76,7 +86,7 @@ extension DomainHosts {
         -> [VolumeGroup]
     {
         var members: [VolumeGroup.Member] = []
-        for work in try placed().works where !work.home.isEmpty && isWanted(work) {
+        for work in try placed().works where (scope == .host || !work.home.isEmpty) && isWanted(work) {
             guard case .run(let wish, let isStopped, let turn)? = try order(of: work.workload)?.subject else {
                 continue
             }

@@ -28,7 +28,7 @@ struct VolumeMove: Verb {
         let group = try hosts.group(withVolume: volume)
         let sheet = try HostDuty.sheet(of: host, hosts)
         var outcome = "is on \(host) already"
-        if group.home != host {
+        if hosts.scope == .domain, group.home != host {
             guard group.candidates(among: try hosts.all()).contains(host), sheet.duty == .open else {
                 throw Complaint(
                     "\(host) can't have \(group.title): \(try VolumeMove.objection(sheet, group, hosts))",
@@ -162,7 +162,7 @@ struct GroupMove {
 
     /// For `mesh drain`: moves each service with volumes to the best host that takes it, and says why any stays.
     static func empty(_ host: String, _ hosts: DomainHosts) throws {
-        for group in try hosts.groups() where group.home == host {
+        for group in try hosts.groups() where hosts.scope == .domain && group.home == host {
             let all = try hosts.all()
             let open = group.candidates(among: all).filter { name in
                 all.contains { $0.sheet.host == name && $0.sheet.duty == .open }
@@ -199,6 +199,10 @@ struct VolumeCopy: Verb {
         guard group.copies > 1 else {
             throw Complaint(
                 "\(group.title) has no copies", fix: "write copies: 2 into its file, in compose under x-mesh")
+        }
+        guard !group.home.isEmpty else {
+            throw Complaint(
+                "no other host can keep a copy of \(group.title)'s data", fix: "add one by mesh invite")
         }
         let link = try Complaint.at(group.home) { try VolumeLink(to: group.home, options.place.paths) }
         guard

@@ -32,6 +32,18 @@ struct VolumeRecords {
         try DiskRoom.syncOne(paths.volumeRecordsFolder)
     }
 
+    /// Changes the record of a volume, which several jobs may do at once.
+    func update(_ volume: String, _ change: (inout VolumeRecord) -> Void) throws {
+        try PrivateFolder.make(paths.volumeRecordsFolder, in: paths)
+        let lock = open(paths.volumeRecordsFolder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        defer { if lock >= 0 { close(lock) } }
+        flock(lock, LOCK_EX)
+        let former = record(of: volume)
+        var record = former ?? VolumeRecord(volumes: [volume], epoch: 0)
+        change(&record)
+        if record != former { try write(record) }
+    }
+
     func remove(_ record: VolumeRecord) { unlink(file(record)) }
 
     /// The volume is gone, or has content that no order knows of.

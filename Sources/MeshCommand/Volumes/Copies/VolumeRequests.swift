@@ -86,6 +86,11 @@ struct VolumeRequests {
                 fix: "add a host of the same kind")
         }
         let records = VolumeRecords(paths: paths)
+        if let newer = records.copies(of: record.volumes).first, newer.epoch > record.epoch {
+            throw Complaint(
+                "it has a copy of newer data, from \(newer.source)",
+                fix: "if that isn't needed, remove it there: mesh volume remove \(newer.volumes[0])")
+        }
         do {
             let copy = try HeldCopy(of: record.volumes, paths)
             if try !copy.has(digest) {

@@ -1,0 +1,40 @@
+// What `mesh check` says of the copies and backups that services ask for.
+
+import Placement
+import SidecarProtocol
+
+enum VolumeChecks {
+    static func findings(_ paths: MeshPaths) -> [Finding] {
+        let sheets = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.sheet)
+        let own = ImageHost.ownName(paths)
+        return ((try? VolumeGroup.known(paths)) ?? []).flatMap { group -> [Finding] in
+            let volume = group.volumes[0]
+            let record =
+                group.home.isEmpty || group.home == own
+                ? VolumeRecords(paths: paths).record(of: volume)
+                : sheets.first { $0.host == group.home }?.details.record(of: volume)
+            return (group.copies > 1 ? [copies(group, sheets, record?.trouble ?? "")] : [])
+                + (group.backupOwner == nil ? [] : [backups(group, record?.backups ?? .init())])
+        }
+    }
+
+    private static func copies(_ group: VolumeGroup, _ sheets: [HostSheet], _ trouble: String) -> Finding {
+        let ages = sheets.flatMap { sheet in
+            sheet.details.copies(of: group.volumes).map { "on \(sheet.host), \($0.age) old" }
+        }
+        let text = "\(group.title): " + (ages.isEmpty ? "none yet" : ages.joined(separator: "; "))
+        guard ages.count + 1 < group.copies || !trouble.isEmpty else { return .ok("copies", text) }
+        return .note(
+            "copies", text, fix: trouble.isEmpty ? "they need further hosts that may run it" : trouble)
+    }
+
+    private static func backups(_ group: VolumeGroup, _ state: VolumeRecord.Backups) -> Finding {
+        func ago(_ time: UInt64) -> String {
+            time == 0 ? "never" : Amount.span(seconds: max(0, WallClock.now() - Int(time))) + " ago"
+        }
+        let text = "\(group.title): made \(ago(state.time)), restored on trial \(ago(state.trialTime))"
+        if !state.trouble.isEmpty { return .bad("backups", text, fix: state.trouble) }
+        return state.time == 0
+            ? .note("backups", text, fix: "the first one is on its way") : .ok("backups", text)
+    }
+}

@@ -1,0 +1,93 @@
+// `backup:`: when and where the named volumes of a workload are backed up by restic.
+
+import Primitives
+
+package struct BackupSettings: Hashable, Sendable {
+    /// A folder, or a repository as restic names it.
+    package var repository = ""
+    package var password = ""
+    /// Daily where it isn't set.
+    package var schedule = Schedule()
+    /// How many backups stay.
+    package var keep: UInt64 = 7
+    /// A shell's command that runs in the workload first.
+    package var before = ""
+    /// For restic alone, such as `AWS_ACCESS_KEY_ID`.
+    package var variables: [String: String] = [:]
+
+    package init() {}
+
+    private static let fix = "write {to: /mnt/backups/shop, password: …, at: \"0 3 * * *\", keep: 7}"
+
+    /// One of the key's texts: `to=…`, `password=…`, `at=…`, `keep=…`, `before=…`, or a variable.
+    package static func read(_ text: String, into settings: inout BackupSettings?) throws(ConfigurationError)
+    {
+        let parts = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(
+            String.init)
+        guard parts.count == 2 else {
+            guard text.lowercased() == "none" else {
+                throw ConfigurationError("backup takes several keys", fix: fix)
+            }
+            settings = nil
+            return
+        }
+        var own = settings ?? BackupSettings()
+        switch parts[0] {
+        case "to": own.repository = try repository(parts[1])
+        case "password": own.password = parts[1]
+        case "at": try own.schedule.read("at=" + parts[1])
+        case "before": own.before = parts[1]
+        case "keep":
+            guard let count = UInt64(parts[1]), count > 0 else {
+                throw ConfigurationError(
+                    "keep \"\(parts[1])\" isn't a number of backups", fix: "write 1 or more")
+            }
+            own.keep = count
+        case let name where ["AWS_", "B2_"].contains(where: name.hasPrefix): own.variables[name] = parts[1]
+        default: throw ConfigurationError("backup has no \(parts[0])", fix: fix)
+        }
+        settings = own
+    }
+
+    /// Repositories that restic reaches by starting another program are left out.
+    package static func repository(_ text: String) throws(ConfigurationError) -> String {
+        guard ["/", "s3:", "b2:", "rest:"].contains(where: text.hasPrefix) else {
+            throw ConfigurationError(
+                "\"\(text)\" is no place for backups",
+                fix: "write a folder's whole path, or s3:…, b2:… or rest:… as restic does")
+        }
+        return text
+    }
+
+    var contradiction: ConfigurationError? {
+        if repository.isEmpty {
+            return ConfigurationError("backup doesn't say where to", fix: BackupSettings.fix)
+        }
+        guard password.isEmpty else { return nil }
+        return ConfigurationError(
+            "backup has no password",
+            fix: "write a long one, and keep it somewhere else, too: no backup can be read without it")
+    }
+
+    private var pairs: [(name: String, text: String)] {
+        let own = [
+            ("to", repository), ("password", password), ("at", schedule.text), ("keep", "\(keep)"),
+            ("before", before),
+        ]
+        return own.filter { !$0.1.isEmpty } + variables.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+    }
+
+    /// As a config file has it.
+    var value: ConfigurationValue { .fields(pairs.map { ($0.name, .text($0.text)) }) }
+
+    var item: CBOR { .array(pairs.map { .text("\($0.name)=\($0.text)") }) }
+
+    /// Keys of later versions are passed over.
+    init?(_ item: CBOR) {
+        guard case .array(let texts) = item else { return nil }
+        var settings: BackupSettings?
+        for case .text(let text) in texts { try? BackupSettings.read(text, into: &settings) }
+        guard let settings else { return nil }
+        self = settings
+    }
+}
