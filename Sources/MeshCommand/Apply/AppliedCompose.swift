@@ -80,7 +80,10 @@ struct AppliedCompose {
             guard isOfCompose, ComposeFolder.folder(of: wish.source) != plan.project.folder else { continue }
             // The domain's project may have been applied on another host, from another folder.
             let isOwn = StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.wish == nil
-            guard isOwn || StoredOrders.isSignedHere(name, in: paths) else { continue }
+            // After the loss of that host its orders are signed here, and its file is gone.
+            guard isOwn || StoredOrders.isSignedHere(name, in: paths) && FileStatus(wish.source) != nil else {
+                continue
+            }
             throw Complaint(
                 "\(wish.source) is a project called \(plan.namespace), too, and \(name) is kept of it",
                 fix: "write another name: into one of them, or -p NAME", exitCode: 2)

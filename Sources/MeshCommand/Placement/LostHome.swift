@@ -1,5 +1,6 @@
 // `mesh drain HOST --off` and `mesh hosts remove HOST`: what ran there alone begins elsewhere, as far as its data is there, or a person goes without it.
 
+import Glibc
 import Placement
 import SidecarProtocol
 
@@ -100,10 +101,7 @@ struct LostHome {
                     let notice =
                         "\(move.group.title): the copy on \(move.home) is \(held.age) old, and later writes are missing"
                     StandardError.write(Table.visible("mesh: \(notice)") + "\n")
-                    try Complaint.at(move.home) {
-                        try VolumeLink(to: move.home, hosts.runner.paths).ask(
-                            .adopt(volume: move.group.volumes[0], time: held.time))
-                    }
+                    try LostHome.adopt(held, by: move, hosts.runner.paths, tries: 4)
                 }
                 try move.group.rehome(on: move.home, hosts)
                 begun += move.group.workloads.map { "\($0) \(move.says) on \(move.home)" }
@@ -113,6 +111,20 @@ struct LostHome {
             }
         }
         return (begun, failures)
+    }
+
+    /// After a manager's removal the other host may take a moment to hear of the new roots and orders.
+    private static func adopt(_ held: VolumeRecord, by move: Move, _ paths: MeshPaths, tries: Int) throws {
+        do {
+            try Complaint.at(move.home) {
+                try VolumeLink(to: move.home, paths).ask(
+                    .adopt(volume: move.group.volumes[0], time: held.time))
+            }
+        } catch {
+            guard tries > 1 else { throw error }
+            sleep(1)
+            try adopt(held, by: move, paths, tries: tries - 1)
+        }
     }
 
     /// Starts the services of a host that has just been removed.

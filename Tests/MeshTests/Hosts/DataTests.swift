@@ -137,6 +137,7 @@ struct DataTests {
 
             try await a.ip("-n", a.network, "link", "set", "eth0", "down")
             await a.kill()
+            unlink(a.mesh.work + "/compose.yaml")
             let screen = try await awaited("the loss to be told") { () -> String? in
                 let told = try await c.mesh("ps").output
                 return told.contains("shop/db waits") ? told : nil

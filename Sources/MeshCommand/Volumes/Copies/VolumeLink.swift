@@ -31,7 +31,7 @@ struct VolumePeer {
     init?(issuer: Certificate, _ bundle: TrustBundle, revoked: Set<[UInt8]>, at now: WallTime) {
         guard issuer.kind == .issuer, case .host(let host)? = issuer.subject,
             issuer.trustDomain == bundle.trustDomain, now < issuer.notAfter,
-            bundle.roots.contains(where: { issuer.isSigned(by: $0.signingKey) }),
+            bundle.root(of: issuer) != nil,
             !issuer.revocableKeyIDs.contains(where: { revoked.contains($0) })
         else { return nil }
         (self.host, runs) = (host, issuer.contents.names)
