@@ -15,7 +15,14 @@ enum OrderChange {
             throw Complaint("nothing is kept here", fix: "mesh apply FILE keeps a program running")
         }
         let (own, domain) = (DomainHosts(own: runner), try DomainHosts(runner))
-        let (ownWorks, works) = (try own.placed().works, try domain?.placed().works ?? [])
+        let ownWorks = try own.placed().works
+        // A runner that has just begun may not know the domain's orders yet. This host's own don't wait for that.
+        if (try? KeptNames.workloads(
+            subjects.names, among: Dictionary(ownWorks.map { ($0.workload, $0.source) }) { $1 })) == nil
+        {
+            try? domain?.waitUntilHeard()
+        }
+        let works = try domain?.placed().works ?? []
         let sources = Dictionary((works + ownWorks).map { ($0.workload, $0.source) }) { $1 }
         let (ownNames, names) = (Set(ownWorks.map(\.workload)), Set(works.map(\.workload)))
         // The last of them go on where the domain runs them.

@@ -15,6 +15,8 @@ struct DomainHosts {
     let scope: OrderScope
     /// Nil where this host has none; its own orders need none.
     let key: OperatorKey?
+    /// Whether this command has had the host take part.
+    private var hasJustBegun = false
 
     /// This host alone, with the orders that are for no other.
     init(own runner: RunnerClient) { (self.runner, scope, key) = (runner, .host, nil) }
@@ -30,7 +32,7 @@ struct DomainHosts {
         guard isPart || begins && (hasGuests || DomainHosts.couldTakePart(paths)) else { return nil }
         if !isPart { _ = try runner.ask(.takePart) }
         if begins { ImageHost.begin(runner) }
-        (self.runner, scope) = (runner, .domain)
+        (self.runner, scope, hasJustBegun) = (runner, .domain, !isPart)
         key = try OperatorKey.own(paths)
     }
 
@@ -109,12 +111,23 @@ struct DomainHosts {
     /// Until this host knows what the others say: a moment after it has begun to take part.
     func waitUntilHeard() throws(Complaint) {
         for _ in 0..<1_000 {
-            if case .hosts(let hosts) = try ask(.hosts), !hosts.isEmpty { return }
+            if case .hosts(let hosts) = try ask(.hosts), !hosts.isEmpty { return try waitForOthers() }
             usleep(10_000)
         }
         throw Complaint(
             "this host's part of the domain's state doesn't begin",
             fix: "see mesh logs hosts, and mesh ps --wide")
+    }
+
+    /// The first work would all go to the hosts that are heard first. Some hosts may take no part, and are never heard.
+    private func waitForOthers() throws(Complaint) {
+        guard hasJustBegun, let known = try? HostsList.hosts(runner.paths) else { return }
+        let deadline = monotonicMilliseconds() + 3_000
+        while try all().count <= known.count(where: { $0.isHere && !$0.isOwn }),
+            monotonicMilliseconds() < deadline
+        {
+            usleep(20_000)
+        }
     }
 
     /// This host's runner's, where it runs and takes part; nothing is started for it.

@@ -56,10 +56,11 @@ struct AdoptionTests {
 
             // The first command of this build replaces the runner.
             #expect(try await a.launchers() == before)
-            #expect(
+            try await eventually("the stopped service to be listed") {
                 try await a.rows().contains {
                     $0["workload"].text == "shop/idle" && $0["state"].text == "stopped"
-                })
+                }
+            }
             let again = try await a.type("apply", file)
             #expect(again.components(separatedBy: "nothing changed").count == 3, "\(again)")
             #expect(try await a.launchers().filter { before[$0.key] != nil } == before)
