@@ -291,7 +291,7 @@ extension PodReader {
                 fix: "name one of \(files.map(\.path).joined(separator: ", "))")
         }
         // With other files it is another volume, so that none is left of before.
-        let paths = own.map { part.isEmpty ? $0.path : String($0.path.dropFirst(part.utf8.count + 1)) }
+        let paths = own.map { part.isEmpty ? $0.path : String($0.path.dropFirst(part.count + 1)) }
         let mark = SHA256.hash(Array(paths.sorted().joined(separator: "\n").utf8)).prefix(4).hex
         let volume = try self.name("\(name)\(part.isEmpty ? "" : "." + part).\(mark)", item)
         for (path, file) in zip(paths, own) {

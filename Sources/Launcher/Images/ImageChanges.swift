@@ -25,7 +25,7 @@ struct ImageChanges {
     var work: String { folder + "/work" }
 
     /// As the overlay is told of them.
-    var inImages: String { String(folder.dropFirst(images.utf8.count + 1)) }
+    var inImages: String { String(folder.dropFirst(images.count + 1)) }
 
     func volume(at target: String) -> String {
         "\(folder)/volumes/\(SHA256.hash(Array(target.utf8)).prefix(8).hex)"

@@ -194,7 +194,7 @@ struct ImagePreparation {
             case .named(let name):
                 let folder = paths.volumeFolder(name, of: configuration.workload.namespace)
                 if !isDry {
-                    for parent in [paths.state + "/volumes", String(folder.dropLast(name.utf8.count + 1))] {
+                    for parent in [paths.state + "/volumes", String(folder.dropLast(name.count + 1))] {
                         try Folders.make(parent, owner: account.userID, setting: "MESH_STATE_DIR")
                         // Whoever made it: set-uid programs of images may lie there.
                         chmod(parent, 0o700)
