@@ -36,7 +36,7 @@ struct LaunchPreparation {
         if arguments.forwards, configuration.isGateway {
             for index in configuration.publish.indices { configuration.publish[index].isForwarded = true }
         }
-        return configuration
+        return configuration.withoutRelay
     }
 
     /// The name of one's own trust domain, where it is known and a flag needs it.

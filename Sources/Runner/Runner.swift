@@ -45,6 +45,7 @@ final class Runner {
     var keeper = Keeper()
     var timetable = Timetable()
     var scaling = Scaling()
+    var gateway = GatewayWatch()
     /// For the orders of this host alone.
     let own: Placing
     /// For the domain's; nil where this host takes no part in one.

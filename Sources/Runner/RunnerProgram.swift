@@ -15,7 +15,6 @@ package enum RunnerProgram {
         case let words where words.starts(with: ["hold", "--"]) && words.count > 2:
             exit(Holder.run(Array(words.dropFirst(2))))
         case let words where words.count == 2 && words[0] == "place": exit(StoreRelay.run(words[1]))
-        case let words where words.count > 1 && words[0] == "door": exit(Door.run(Array(words.dropFirst())))
         case ["--help"], ["-h"]:
             print(usage)
             exit(0)
@@ -172,14 +171,12 @@ package enum RunnerProgram {
         usage: mesh-runner [--detach]
                mesh-runner hold -- COMMAND [ARGUMENT…]
                mesh-runner place SOCKET
-               mesh-runner door PORT=NAME:PORT…
 
         Keeps the workloads of `mesh apply` running. `mesh` starts it when it is needed, and it ends by itself once
         it keeps nothing. It can be ended and started again at any time: workloads go on without it.
 
           --detach   go into the background, and end once it serves
           place      tell the runner at SOCKET what the hosts of the domain say at state.mesh; it starts this itself
-          door       pass connections on to a service of the mesh
           hold       run a command that goes into the background itself, and end with the last of its processes
 
         Environment: MESH_STATE_DIR, MESH_RUNTIME_DIR (see `mesh check`).

@@ -144,11 +144,10 @@ final class ComposePorts {
     private func kept(
         _ workload: WorkloadName, _ wanted: Publication, _ range: ClosedRange<UInt16>
     ) -> UInt16? {
-        guard
-            let before = StoredOrders.spec(of: workload, in: place)?.readConfiguration(
-                trustDomain: trustDomain)
+        guard let spec = StoredOrders.spec(of: workload, in: place),
+            let before = spec.readConfiguration(trustDomain: trustDomain)
         else { return nil }
-        let same = before.publish.first {
+        let same = (before.publish + spec.published).first {
             $0.target == wanted.target && $0.port.protocol == wanted.port.protocol
                 && $0.address == wanted.address
                 && range.contains($0.port.port) && !taken.contains($0.port)

@@ -64,13 +64,17 @@ struct Deployment {
         for workload in Need.sorted(workloads, by: \.wish) {
             let name = workload.wish.workload
             let scope: OrderScope = operated.contains(name) ? .domain : .host
-            let parts = try AppliedPlaces.parts(of: workload, in: scope, place.paths)
+            let standing = try hosts[scope]?.order(of: name)?.wish ?? hosts[.host]?.order(of: name)?.wish
+            let parts = AppliedPlaces.parts(of: workload, after: standing, in: scope, place.paths)
             for part in parts {
                 let former =
                     try shared[part.wish.workload] ?? hosts[scope]?.order(of: part.wish.workload)?.subject
                 steps.append(try step(part, after: former, in: scope))
             }
-            if parts.count == 1, try hosts[scope]?.order(of: name.door)?.wish != nil {
+            // Beside a gateway a former door is passed over, and is there for a way back.
+            if parts.count == 1, parts[0].wish.published.isEmpty,
+                try hosts[scope]?.order(of: name.door)?.wish != nil
+            {
                 formerDoors.append((name.door, scope))
             }
         }
@@ -141,7 +145,9 @@ struct Deployment {
             for step in part where !step.isSame || step.scope == .host {
                 try hosts[step.scope]?.send(step.subject, fallback: step.fallback)
             }
-            for step in part {
+            // Beside a gateway a door runs on hosts of earlier releases alone, which aren't waited for.
+            let replaced = steps.filter { !$0.wish.published.isEmpty }.map(\.name.door)
+            for step in part where !replaced.contains(step.name) {
                 if let hosts = hosts[step.scope] {
                     try report(step, hosts, before[step.name] ?? [], &outcomes)
                 }
@@ -173,6 +179,9 @@ struct Deployment {
             last.version == step.wish.version(turn: step.turn)
         {
             try hosts.send(last.subject)
+        }
+        if let failure = try GatewayWait(hosts: hosts).failure(of: step.wish) {
+            return outcomes.add(step.name, failure, hosts)
         }
         guard step.scope == .host else {
             let prefix =

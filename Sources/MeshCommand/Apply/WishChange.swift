@@ -34,6 +34,7 @@ enum WishChange: Equatable {
         if old.files != wish.files { fixed.append("its files") }
         if old.schedule.isSet != wish.schedule.isSet { fixed.append("schedule") }
         var names = keys.map(\.name)
+        if old.published != wish.published, !names.contains("publish") { names.append("publish") }
         if old.patience != wish.patience { names.append("its stop timeout") }
         if old.health != wish.health, !names.contains("health") { names.append("health") }
         if !fixed.isEmpty {

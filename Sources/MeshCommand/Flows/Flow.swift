@@ -27,11 +27,12 @@ struct Flow {
     /// One end's workload, without the namespace `default`; of what isn't of the mesh, its address.
     func place(_ key: String) -> String {
         let end = json[key]
-        guard let identity = end["identity"].text, !identity.isEmpty else {
-            let address = end["addr"].text ?? "?"
-            return address.lastIndex(of: ":").map { String(address[..<$0]) } ?? address
-        }
+        let address = end["addr"].text ?? "?"
+        let host = address.lastIndex(of: ":").map { String(address[..<$0]) } ?? address
+        guard let identity = end["identity"].text, !identity.isEmpty else { return host }
         guard let name = (try? SPIFFEIdentity(parsing: identity))?.workload else { return identity }
+        // A gateway's flow has its client's address.
+        if name == .gateway, json["flow_id"].text != nil { return host }
         return name.namespace == "default" ? name.name : name.description
     }
 

@@ -12,7 +12,7 @@ extension Instance {
         return bytes.flatMap { ProgramStanding.read($0) } ?? []
     }
 
-    private static func folder(ofLauncher launcher: Int32, in paths: MeshPaths) -> String? {
+    static func folder(ofLauncher launcher: Int32, in paths: MeshPaths) -> String? {
         folders(in: paths).first { folder in
             guard let record = try? FileContent.read(folder + "/launch", atMost: 4096),
                 case .array(let parts)? = try? CBOR(canonical: record)

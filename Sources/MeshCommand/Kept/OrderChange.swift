@@ -78,6 +78,7 @@ enum OrderChange {
         }
         guard !isEnd else {
             try hosts.waitUntilEnded(sent + sent.map(\.door))
+            try GatewayWait(hosts: hosts).untilClosed(sent)
             for name in names { outcomes.add(name, self == .stop ? "has ended" : "is removed") }
             return
         }
@@ -89,8 +90,12 @@ enum OrderChange {
             {
                 outcome = .failed(try hosts.wording(ofFailed: ended), fix: "see mesh ps, and its output")
             }
+            let wish = try hosts.order(of: name)?.wish
+            if case .runs = outcome, let wish {
+                outcome = try GatewayWait(hosts: hosts).failure(of: wish) ?? outcome
+            }
             outcomes.add(name, outcome, hosts, prefix: self == .rollback ? "is as before, and " : "")
-            if try hosts.order(of: name.door)?.wish != nil {
+            if wish?.published.isEmpty == true, try hosts.order(of: name.door)?.wish != nil {
                 outcomes.add(name.door, try hosts.waitUntilPlaced(name.door), hosts)
             }
         }

@@ -34,13 +34,13 @@ enum AppliedPlaces {
     }
 
     /// The workloads that orders of a scope name for it: itself, and the one that opens its published ports.
-    static func parts(of workload: AppliedWorkload, in scope: OrderScope, _ paths: MeshPaths) throws
-        -> [AppliedWorkload]
-    {
-        guard scope == .host else { return try PublishingDoor.split(carrying(workload, paths)) }
-        // Several instances can't have one port.
-        if case .number(2...) = workload.wish.place.count { return try PublishingDoor.split(workload) }
-        return workload.wish.place.range?.most ?? 1 > 1 ? try PublishingDoor.split(workload) : [workload]
+    ///
+    /// - Parameter former: the spec that holds so far.
+    static func parts(
+        of workload: AppliedWorkload, after former: Wish? = nil, in scope: OrderScope, _ paths: MeshPaths
+    ) -> [AppliedWorkload] {
+        PublishingDoor(scope: scope, paths: paths)
+            .split(scope == .host ? workload : carrying(workload, paths), after: former)
     }
 
     /// What another host lacks comes along, where it is small; of the rest it is said that it has to be there.

@@ -104,7 +104,7 @@ struct Sharing {
         // A door publishes its ports itself.
         let parts =
             IdentityPattern.meshOwn.matches(wish.workload)
-            ? [workload] : try AppliedPlaces.parts(of: workload, in: .domain, paths)
+            ? [workload] : AppliedPlaces.parts(of: workload, in: .domain, paths)
         return parts.map { part in
             var spec = part.spec(continuing: part.wish.workload == wish.workload ? wish : nil)
             if ExclusiveHome.isNeeded(by: spec) { (spec.place.isExclusive, spec.place.home) = (true, host) }

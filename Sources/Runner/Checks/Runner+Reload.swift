@@ -19,6 +19,12 @@ extension Runner {
             entry.wish.typed?.liveKeysChanged(in: wanted).isEmpty != true
         else { return true }
         guard let running = instances.configuration(of: process) else { return false }
+        // Its launcher keeps a UDP port for as long as it runs, and the gateway is to have it.
+        if !wish.published.isEmpty,
+            running.publish.contains(where: { $0.port.protocol == .udp && $0.callee == nil })
+        {
+            return false
+        }
         for key in ConfigurationKey.all where key.change != .live { key.copy(running, &wanted) }
         guard reloads[entry.slot] != nil || !running.liveKeysChanged(in: wanted).isEmpty else { return true }
         endReload(entry.slot)

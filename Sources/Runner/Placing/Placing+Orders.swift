@@ -180,6 +180,10 @@ extension Placing {
             // Its volumes may have just been moved here.
             if !wish.volumes.isEmpty { store?.looksAt = Runner.now() }
             changed.insert(wish.workload)
+            if !IdentityPattern.meshOwn.matches(wish.workload), let door = self.order(of: wish.workload.door)
+            {
+                follow(door, isNew: false)
+            }
         case .remove(let name):
             var placed = PlacedWish(workload: name, version: 0)
             placed.isRemoved = true
@@ -203,7 +207,7 @@ extension Placing {
         (work.source, work.volumes, work.place, work.needs) = (
             wish.source, wish.volumes, wish.place, wish.needs
         )
-        if isStopped { work.place.count = .number(0) }
+        if isStopped || isReplaced(wish) { work.place.count = .number(0) }
         // Its next run begins where the last one did.
         if wish.schedule.isSet { work.place.endsFirst = true }
         if scope == .host {

@@ -14,6 +14,7 @@ extension Runner {
             for entry in keeper.kept.values {
                 if case .running(let process, _) = entry.phase { noteBegin(process) }
             }
+            keepGateway(at: now)
             var hasActed = place(own, at: now)
             if let placing {
                 placing.ownNames = Set(own.works.keys)
@@ -32,6 +33,7 @@ extension Runner {
         placing.fallBack(keeper, at: now, log)
         let changed = placing.changed
         placing.changed = []
+        if !changed.isEmpty { gateway.isOutdated = true }
         for name in changed { takeOver(name, placing, at: now) }
         if placing.scope == .domain { noteMissingImages(of: changed, placing) }
         let launches = keeper.launches(in: placing.scope, reloading: Set(reloads.keys), at: now)
@@ -59,7 +61,8 @@ extension Runner {
 
     /// Notes when a launch's program runs, and not only the steps before it, such as the fetching of an image.
     private func noteBegin(_ process: pid_t) {
-        guard keeper.begun[process] == nil, Preparing.hasBegun(below: process),
+        guard keeper.begun[process] == nil,
+            Preparing.hasBegun(below: process) || instances.isOpenGateway(process),
             instances.orders(of: process) != nil
         else { return }
         keeper.begun[process] = Runner.now()

@@ -88,6 +88,7 @@ package struct PlacementOrder: Hashable, Sendable {
         var place = new.place
         (place.home, place.data.epoch) = (old.place.home, old.place.data.epoch)
         return new.version(turn: 0) != old.version(turn: 0) || place != old.place || new.needs != old.needs
+            || new.published != old.published
     }
 }
 

@@ -13,6 +13,7 @@ extension Wish {
         var wish = self
         (wish.place, wish.needs, wish.surroundings, wish.source) = (PlaceSettings(), [], [], "")
         (wish.compiled, wish.statedLaunchVersion) = ([], nil)
+        wish.published = []
         return CBOR.array([.bytes(wish.encoded()), .unsigned(turn)]).shortHash
     }
 

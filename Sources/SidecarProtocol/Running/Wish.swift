@@ -51,6 +51,8 @@ package struct Wish: Hashable, Sendable {
     package var compiled: [UInt8] = []
     /// See `launchVersion`; nil in specs of earlier releases.
     package var statedLaunchVersion: UInt64?
+    /// The ports that each host's gateway opens for it. They stand beside the config, and are no part of its version.
+    package var published: [Publication] = []
 
     package init(workload: WorkloadName, configuration: [UInt8], source: String, folder: String) {
         self.workload = workload
@@ -85,6 +87,7 @@ extension Wish {
         static let readiness: UInt64 = 80
         static let compiled: UInt64 = 82
         static let checks: UInt64 = 84
+        static let published: UInt64 = 140
         static let launchVersion: UInt64 = 86
     }
 
@@ -113,6 +116,7 @@ extension Wish {
         if !compiled.isEmpty { fields.known[Key.compiled] = .bytes(compiled) }
         if !programs.isEmpty { fields.known[Key.programs] = .array(programs.map { .text($0) }) }
         fields.known[Key.launchVersion] = statedLaunchVersion.map { .unsigned($0) }
+        if !published.isEmpty { fields.known[Key.published] = .array(published.map(\.item)) }
         return fields.encoded()
     }
 
@@ -122,7 +126,7 @@ extension Wish {
             later: [
                 Key.health, Key.needs, Key.place, Key.volumes, Key.programs, Key.paths, Key.files,
                 Key.schedule, Key.readiness,
-                Key.compiled, Key.checks, Key.launchVersion,
+                Key.published, Key.compiled, Key.checks, Key.launchVersion,
             ]
         ).known
         do throws(CBORError) {
@@ -158,6 +162,11 @@ extension Wish {
             if fields[Key.paths] != nil { paths = try fields.texts(Key.paths, "paths") }
             if fields[Key.files] != nil {
                 for item in try fields.array(Key.files, "files") { files.append(try CarriedFile(item)) }
+            }
+            if fields[Key.published] != nil {
+                for item in try fields.array(Key.published, "published") {
+                    published.append(try Publication(item))
+                }
             }
             if case .bytes(let bytes)? = fields[Key.compiled] { compiled = bytes }
             if fields[Key.programs] != nil { programs = try fields.texts(Key.programs, "programs") }

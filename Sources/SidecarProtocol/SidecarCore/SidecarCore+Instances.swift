@@ -145,7 +145,7 @@ extension SidecarCore {
     mutating func place(_ id: FlowHandle) {
         guard let flow = flows[id], let callee = callees[flow.workload] else { return }
         let best = bestInstance(for: flow)
-        if callee.awaited.contains(flow.port), [nil, .starting, .down].contains(best?.welcome) {
+        if callee.awaited.contains(flow.port), awaitsSuccessor(flow, best?.welcome) {
             callees[flow.workload]?.waiting.append(id)
             return
         }

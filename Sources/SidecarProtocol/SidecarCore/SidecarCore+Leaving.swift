@@ -47,6 +47,16 @@ extension SidecarCore {
         }
     }
 
+    /// Whether a flow to an awaited port waits on, given the best welcome that it has.
+    func awaitsSuccessor(_ flow: Flow, _ welcome: Welcome?) -> Bool {
+        switch welcome {
+        case nil, .starting?, .down?: true
+        case .open?, .silent?: false
+        // An instance whose ports are found names none that its program has yet to open.
+        case .denied?: !ports(of: flow.workload).contains { $0.port == flow.port }
+        }
+    }
+
     mutating func successorDue(_ name: WorkloadName) {
         callees[name]?.awaited = []
         refreshListeners(of: name)

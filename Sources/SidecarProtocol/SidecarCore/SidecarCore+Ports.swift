@@ -45,7 +45,8 @@ extension SidecarCore {
 
     /// The program runs, and listens there.
     mutating func listens(on listeners: [ProgramListener]) {
-        guard configuration.servesWhatListens, !isStopping else { return }
+        // A program that leaves closes its ports, and callers are to go on waiting for them.
+        guard configuration.servesWhatListens, !isStopping, !isLeaving else { return }
         let since = portsAwaitedSince ?? now.monotonic
         portsAwaitedSince = since
         let open = configuration.served(of: listeners)

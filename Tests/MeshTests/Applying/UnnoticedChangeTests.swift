@@ -6,9 +6,10 @@ import Testing
 
 @Suite(.timeLimit(.minutes(10)))
 struct UnnoticedChangeTests {
-    /// Answers with its argument. At SIGTERM it closes its port, and finishes the connections that it has accepted.
+    /// Answers with its argument. At SIGTERM it closes its port, finishes the connections that it has accepted, and lingers.
     static let server = """
-        import signal, socket, sys, threading
+        import atexit, signal, socket, sys, threading, time
+        atexit.register(time.sleep, 0.3)
         server = socket.create_server(("", 8080), backlog=512)
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(server.close()))
         def serve(client):
@@ -48,11 +49,30 @@ struct UnnoticedChangeTests {
     }
 
     @Test(
+        "no client of a published port is lost over a change, of one instance and of two", arguments: [1, 2])
+    func published(instances: Int) async throws {
+        try await Mesh.with(Setting.all[0]) { mesh in
+            let port = try FreePort.next()
+            let lines =
+                "instances: \(instances)\npublish: [\"127.0.0.1:\(port):8080\"]\nhealth: {test: \"tcp://localhost:8080\", interval: 100ms, start-period: 60s, retries: 100}\n"
+            try await apply("v1", lines, mesh)
+            let client = try mesh.start(
+                try mesh.python("load", Self.load, "127.0.0.1", "\(port)"), as: "load")
+            try await client.says("v1")
+            try await apply("v2", lines, mesh)
+            try await client.says("v2")
+            _ = try await client.end()
+            #expect(!client.output.contains("lost"), "\(client.output)")
+            #expect(try await mesh.host("mesh", "rm", "web").isSuccess)
+        }
+    }
+
+    @Test(
         "a caller's connections wait while a single instance is replaced, and are refused once it is stopped")
     func single() async throws {
         try await Mesh.with(Setting.all[0]) { mesh in
             // With a state the old instance ends before the new one starts.
-            let lines = "serves: [8080]\naccepts: [client]\nconsistency: eventual\n"
+            let lines = "accepts: [client]\nconsistency: eventual\n"
             try await apply("v1", lines, mesh)
             let client = try mesh.launch(
                 options: ["--name", "client", "--call", "web"],

@@ -1,0 +1,76 @@
+// This host's gateway follows the published ports of all standing orders: its own, and the domain's.
+//
+// The runner gives itself an order for `mesh/gateway`, which is then kept and reloaded like any other workload.
+
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct GatewayWatch {
+    /// Whether orders have changed since the gateway's was written.
+    var isOutdated = true
+    /// Workloads that are stopped or removed, and whose instances here have yet to end their connections.
+    var ending: Set<WorkloadName> = []
+}
+
+extension Runner {
+    /// To be called before the placers take the orders that have changed.
+    func keepGateway(at now: MonotonicTime) {
+        let placings = [placing, own].compactMap { $0 }
+        let ending = keeper.kept.values.filter { entry in
+            !entry.wish.published.isEmpty && entry.phase.process != nil && !isWanted(entry.slot.workload)
+        }
+        let names = Set(ending.map(\.slot.workload))
+        if names != gateway.ending || placings.contains(where: { !$0.changed.isEmpty }) {
+            gateway = GatewayWatch(isOutdated: true, ending: names)
+        }
+        // One that is starting can't be reloaded yet.
+        if case .running(let process, _)? = keeper.kept[Slot(.gateway)]?.phase, keeper.begun[process] == nil,
+            placings.contains(where: { !$0.publishing.isEmpty })
+        {
+            return
+        }
+        guard gateway.isOutdated else { return }
+        gateway.isOutdated = false
+        let standing = placings.flatMap(\.publishing).sorted { ($0.issuedAt, $0.key) < ($1.issuedAt, $1.key) }
+        let current = own.works[.gateway]?.isWanted == true ? own.order(of: .gateway)?.wish?.typed : nil
+        let wanted = GatewayPlan.configuration(
+            for: standing.compactMap(\.wish) + ending.map(\.wish), after: current)
+        guard wanted != current else { return }
+        // Neither needs room on the disk.
+        if let wanted { return own.restore(GatewayPlan.spec(of: wanted), isStopped: false, at: now) }
+        let removal = PlacementOrder(domain: nil, issuedAt: Runner.wall(), subject: .remove(.gateway))
+        _ = try? own.accept(removal.unsigned(), at: now)
+    }
+
+    /// Whether an order of this host or of its domain wants instances of it.
+    private func isWanted(_ name: WorkloadName) -> Bool {
+        [placing, own].contains { $0?.works[name]?.isWanted == true }
+    }
+}
+
+extension Placing {
+    /// The orders whose ports are to be open.
+    fileprivate var publishing: [PlacementOrder] {
+        orders.values.map(\.order).filter { order in
+            order.wish.map { !$0.published.isEmpty && works[$0.workload]?.isWanted == true } ?? false
+        }
+    }
+
+    /// Whether it is a door that is ordered for hosts of earlier releases alone, since a gateway opens its ports here.
+    func isReplaced(_ wish: Wish) -> Bool {
+        IdentityPattern.meshOwn.matches(wish.workload)
+            && orders.values.contains { order, _ in
+                order.wish.map { !$0.published.isEmpty && $0.workload.door == wish.workload } ?? false
+            }
+    }
+}
+
+extension InstanceSearch {
+    /// Whether it is a launch without a program, and its sidecar takes requests.
+    mutating func isOpenGateway(_ process: pid_t) -> Bool {
+        guard let socket = path(MeshPaths.adminSocketName, of: process) else { return false }
+        return access(socket, F_OK) == 0 && configuration(of: process)?.isGateway == true
+    }
+}
