@@ -174,16 +174,28 @@ struct HostCall {
         }
     }
 
+    /// The host's server may have just begun, and not listen yet. A registry, which is asked next, may have no such image.
+    private func ask(_ request: BlobRequest) throws(Complaint) -> (connection: Int32, head: HTTPHead) {
+        let deadline = monotonicMilliseconds() + 10_000
+        repeat {
+            let connection = HostCall.socket()
+            var patience = timeval(tv_sec: 30, tv_usec: 0)
+            setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
+            if connection >= 0, connectUnix(connection, to: path),
+                send(connection, request.head, request.head.count, Int32(MSG_NOSIGNAL)) == request.head.count,
+                let head = HTTPHead.read(connection, atMost: BlobRequest.bytesMaximum)
+            {
+                return (connection, head)
+            }
+            close(connection)
+            usleep(250_000)
+        } while monotonicMilliseconds() < deadline
+        throw Complaint("it doesn't answer", fix: "see mesh ps --wide")
+    }
+
     private func receive(_ request: BlobRequest, to file: Int32) throws(Complaint) {
-        let connection = HostCall.socket()
+        let (connection, head) = try ask(request)
         defer { close(connection) }
-        var patience = timeval(tv_sec: 30, tv_usec: 0)
-        setsockopt(
-            connection, SOL_SOCKET, SO_RCVTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
-        guard connection >= 0, connectUnix(connection, to: path),
-            send(connection, request.head, request.head.count, Int32(MSG_NOSIGNAL)) == request.head.count,
-            let head = HTTPHead.read(connection, atMost: BlobRequest.bytesMaximum)
-        else { throw Complaint("it doesn't answer", fix: "see mesh ps --wide") }
         guard let answer = BlobAnswer(parsing: head.lines), [200, 206].contains(answer.status) else {
             throw Complaint("it hasn't got \(request.hash.prefix(12))", fix: "apply its file again")
         }
