@@ -66,6 +66,9 @@ let package = Package(
         // Which host of a domain runs what.
         .target(name: "Placement", dependencies: ["Primitives", "SidecarProtocol"], swiftSettings: house),
 
+        // Files and processes, for all shells.
+        .target(name: "SystemIO", dependencies: ["CLinuxShims"], swiftSettings: house),
+
         // The I/O shells.
         .target(
             name: "Transport",
@@ -77,33 +80,36 @@ let package = Package(
         .target(
             name: "Sidecar",
             dependencies: [
-                "Primitives", "ReplicatedState", "SidecarProtocol", "StateFiles", "Transport", "CSlirp",
+                "Primitives", "ReplicatedState", "SidecarProtocol", "StateFiles", "SystemIO", "Transport",
+                "CSlirp",
                 "CLua", "CLinuxShims",
                 .product(name: "Logging", package: "swift-log"),
             ] + nio, swiftSettings: house),
         .target(
             name: "Node",
             dependencies: [
-                "Primitives", "SidecarProtocol", "Transport", "Rendezvous", "CLinuxShims",
+                "Primitives", "SidecarProtocol", "SystemIO", "Transport", "Rendezvous", "CLinuxShims",
                 .product(name: "Logging", package: "swift-log"),
             ] + nio, swiftSettings: house),
         // A state's folder on a disk, for the sidecar and for `mesh state`.
         .target(name: "StateFiles", dependencies: ["ReplicatedState"], swiftSettings: house),
         .target(
-            name: "Launcher", dependencies: ["Primitives", "SidecarProtocol", "CNetlink", "CLinuxShims"],
+            name: "Launcher",
+            dependencies: ["Primitives", "SidecarProtocol", "SystemIO", "CNetlink", "CLinuxShims"],
             swiftSettings: house),
         // Readers of other tools' files, for `mesh apply`. Pure.
         .target(
             name: "Applications", dependencies: ["Primitives", "SidecarProtocol"], swiftSettings: house),
         // Starts and keeps a host's workloads.
         .target(
-            name: "Runner", dependencies: ["Placement", "Primitives", "SidecarProtocol", "CLinuxShims"],
+            name: "Runner",
+            dependencies: ["Placement", "Primitives", "SidecarProtocol", "SystemIO", "CLinuxShims"],
             swiftSettings: house),
         .target(
             name: "MeshCommand",
             dependencies: [
                 "Applications", "Placement", "Primitives", "ReplicatedState", "SidecarProtocol", "StateFiles",
-                "CLinuxShims",
+                "SystemIO", "CLinuxShims",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Yams", package: "Yams"),
             ], swiftSettings: house),

@@ -6,6 +6,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 enum Holder {
     static func run(_ command: [String]) -> Int32 {

@@ -3,6 +3,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 enum HostEnd {
     /// Only systemd's own child is told to end for that reason.

@@ -7,7 +7,7 @@ struct ImportTests {
     static let nio: Set<String> = [
         "NIOCore", "NIOPosix", "NIOHTTP1", "NIOConcurrencyHelpers", "Logging",
     ]
-    static let system: Set<String> = ["Glibc", "Synchronization", "CLinuxShims", "Primitives"]
+    static let system: Set<String> = ["Glibc", "Synchronization", "CLinuxShims", "Primitives", "SystemIO"]
     static let protocols = system.union(["SidecarProtocol"])
     /// The folders of the pure core.
     static let core = [
@@ -23,6 +23,7 @@ struct ImportTests {
         ("Sources/SidecarProtocol/Crypto/", ["Primitives", "CSodium", "CCrypto"]),
         ("Sources/SidecarProtocol/", ["Overlay", "Primitives"]),
         ("Sources/ReplicatedState/", ["Primitives"]),
+        ("Sources/SystemIO/", ["Glibc", "CLinuxShims"]),
         ("Sources/Transport/", nio.union(protocols)),
         ("Sources/StateFiles/", system.union(["ReplicatedState"])),
         (

@@ -17,6 +17,7 @@
 import CLinuxShims
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct ExecutableImage {
     /// What the command's first word leads to.

@@ -4,6 +4,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 enum InsideIdentities {
     static let verb = "--inside-ids"

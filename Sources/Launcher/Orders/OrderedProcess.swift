@@ -5,6 +5,7 @@
 import CLinuxShims
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 /// Where the workload's programs run, as init keeps it for further ones.
 struct WorkloadPlace {

@@ -3,6 +3,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 /// What a process needs to become one of those.
 struct SidecarChildSeed {

@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 /// What a process needs to become a sidecar.
 struct SidecarSeed {

@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 enum Spawn {
     /// Runs a program to its end.
@@ -78,16 +79,5 @@ enum Spawn {
 enum ProcessLimits {
     static func fix(_ code: Int32) -> String {
         code == EAGAIN ? "raise the limit of processes (ulimit -u, or the unit's TasksMax)" : ""
-    }
-}
-
-/// Strings as C wants them after a fork: a null-terminated array that is never freed.
-struct CStrings {
-    let pointers: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>
-
-    init(_ strings: [String]) {
-        pointers = .allocate(capacity: strings.count + 1)
-        for (index, string) in strings.enumerated() { pointers[index] = strdup(string) }
-        pointers[strings.count] = nil
     }
 }

@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct WorkloadProcess {
     let plan: LaunchPlan

@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 package struct SystemText: Hashable, Sendable, CustomStringConvertible {
     /// Without the closing zero.
@@ -42,9 +43,5 @@ package struct SystemText: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension CStrings {
-    init(_ texts: [SystemText]) {
-        pointers = .allocate(capacity: texts.count + 1)
-        for (index, text) in texts.enumerated() { pointers[index] = strdup(text.terminated) }
-        pointers[texts.count] = nil
-    }
+    init(_ texts: [SystemText]) { self.init(copies: texts.map { strdup($0.terminated) }) }
 }

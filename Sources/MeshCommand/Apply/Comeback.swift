@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct Comeback {
     private let unit = ServiceUnit("mesh-runner.service")
@@ -60,15 +61,5 @@ struct Comeback {
 
 /// Runs a program to its end, with this one's streams. Its wait status; -1 where it can't be started, with errno.
 func runProgram(_ words: [String]) -> Int32 {
-    let arguments = words.map { strdup($0) } + [nil]
-    defer { for argument in arguments { free(argument) } }
-    var process: pid_t = 0
-    let code = posix_spawn(&process, words[0], nil, nil, arguments, mesh_environment())
-    guard code == 0 else {
-        errno = code
-        return -1
-    }
-    var status: Int32 = 0
-    while waitpid(process, &status, 0) < 0, errno == EINTR {}
-    return status
+    ProgramStart(words).run().map(ProgramStart.wait) ?? -1
 }

@@ -4,6 +4,7 @@
 import CLinuxShims
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct ForwardLaunch {
     /// Of `mesh-launch`.
@@ -65,27 +66,20 @@ struct ForwardLaunch {
     private static func spawn(
         _ words: [String], input: Int32, output: Int32, _ paths: MeshPaths
     ) throws(Complaint) -> pid_t {
-        var actions = posix_spawn_file_actions_t()
-        posix_spawn_file_actions_init(&actions)
-        defer { posix_spawn_file_actions_destroy(&actions) }
-        posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO)
-        posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO)
-        posix_spawn_file_actions_adddup2(&actions, output, STDERR_FILENO)
-        var attributes = posix_spawnattr_t()
-        posix_spawnattr_init(&attributes)
-        defer { posix_spawnattr_destroy(&attributes) }
-        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETPGROUP))
+        var start = ProgramStart(
+            words,
+            descriptors: [
+                .copy(input, to: STDIN_FILENO), .copy(output, to: STDOUT_FILENO),
+                .copy(output, to: STDERR_FILENO),
+            ])
+        start.group = .own
         setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
         setenv("MESH_STATE_DIR", paths.state, 1)
         // The caller's may be one that workloads don't see.
         chdir("/")
-        let arguments = words.map { strdup($0) } + [nil]
-        defer { for argument in arguments { free(argument) } }
-        var process: pid_t = 0
-        let code = posix_spawn(&process, words[0], &actions, &attributes, arguments, mesh_environment())
-        guard code == 0 else {
+        guard let process = start.run() else {
             throw Complaint(
-                "\(words[0]) can't be started: \(errorText(code))", fix: "install mesh with make install")
+                "\(words[0]) can't be started: \(errorText(errno))", fix: "install mesh with make install")
         }
         return process
     }

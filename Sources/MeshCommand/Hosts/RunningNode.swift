@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct RunningNode {
     private let paths: MeshPaths
@@ -54,28 +55,12 @@ struct RunningNode {
             open_files: UInt64(Limits.nodeOpenFiles), address_space: .max, data: .max, file_size: .max,
             processor_seconds: .max, processes: .max, nice: 0)
         mesh_take_standing(&standing)
-        var actions = posix_spawn_file_actions_t()
-        posix_spawn_file_actions_init(&actions)
-        defer { posix_spawn_file_actions_destroy(&actions) }
-        for stream in [STDIN_FILENO, STDOUT_FILENO] {
-            posix_spawn_file_actions_addopen(&actions, stream, "/dev/null", O_RDWR, 0)
-        }
-        var attributes = posix_spawnattr_t()
-        posix_spawnattr_init(&attributes)
-        defer { posix_spawnattr_destroy(&attributes) }
-        posix_spawnattr_setflags(&attributes, newSession)
-        let arguments = [strdup(program), nil]
-        let variables = environment().map { strdup($0) } + [nil]
-        defer { for text in arguments + variables { free(text) } }
-        var process: pid_t = 0
-        let code = posix_spawn(&process, program, &actions, &attributes, arguments, variables)
-        guard code == 0 else {
-            throw Complaint("\(program) can't be started: \(errorText(code))", fix: "check its permissions")
+        var start = ProgramStart([program], descriptors: [.null(STDIN_FILENO), .null(STDOUT_FILENO)])
+        (start.group, start.variables) = (.ownSession, environment())
+        guard start.run() != nil else {
+            throw Complaint("\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
         }
     }
-
-    /// POSIX_SPAWN_SETSID, a GNU extension of <spawn.h> that Swift's Glibc leaves out.
-    private static let newSession: Int16 = 0x80
 
     /// As mesh-launch gives it to a node: by which folders and programs are found, and mesh's own.
     private static func environment() -> [String] {

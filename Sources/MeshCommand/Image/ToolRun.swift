@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct ToolRun {
     let status: Int32
@@ -33,32 +34,28 @@ struct ToolRun {
     ) throws(Complaint) -> ToolRun {
         let (output, complaints) = (mesh_memory_file("output"), mesh_memory_file("complaints"))
         defer { for file in [output, complaints] where file >= 0 { close(file) } }
-        var actions = posix_spawn_file_actions_t()
-        posix_spawn_file_actions_init(&actions)
-        defer { posix_spawn_file_actions_destroy(&actions) }
-        posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
-        posix_spawn_file_actions_adddup2(&actions, isShown ? STDERR_FILENO : output, STDOUT_FILENO)
-        posix_spawn_file_actions_adddup2(&actions, complaints, STDERR_FILENO)
+        var streams: [ProgramStart.Descriptor] = [
+            .null(STDIN_FILENO), .copy(isShown ? STDERR_FILENO : output, to: STDOUT_FILENO),
+            .copy(complaints, to: STDERR_FILENO),
+        ]
         var ends: [Int32] = [-1, -1]
         if let pipe {
             guard Glibc.pipe(&ends) == 0 else { throw missing(words[0], errno) }
             for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
             if pipe.stream == STDIN_FILENO { ends.reverse() }
-            posix_spawn_file_actions_adddup2(&actions, ends[1], pipe.stream)
+            streams.append(.copy(ends[1], to: pipe.stream))
         }
-        let arguments = words.map { strdup($0) } + [nil]
-        defer { for argument in arguments { free(argument) } }
-        var process: pid_t = 0
-        let code = posix_spawnp(&process, words[0], &actions, nil, arguments, mesh_environment())
+        let process = ProgramStart(words, descriptors: streams).run()
+        let code = errno
         var served: Result<Void, Complaint> = .success(())
         if let pipe {
             close(ends[1])
             let former = signal(SIGPIPE, SIG_IGN)
-            if code == 0 { served = Result { () throws(Complaint) in try pipe.serve(ends[0]) } }
+            if process != nil { served = Result { () throws(Complaint) in try pipe.serve(ends[0]) } }
             signal(SIGPIPE, former)
             close(ends[0])
         }
-        guard code == 0 else { throw missing(words[0], code) }
+        guard let process else { throw missing(words[0], code) }
         let status = wait(for: process, hasStalled)
         try served.get()
         return ToolRun(
@@ -67,11 +64,8 @@ struct ToolRun {
     }
 
     private static func wait(for process: pid_t, _ hasStalled: (() -> Bool)?) -> Int32 {
+        guard let hasStalled else { return ProgramStart.wait(for: process) }
         var status: Int32 = 0
-        guard let hasStalled else {
-            while waitpid(process, &status, 0) < 0, errno == EINTR {}
-            return status
-        }
         let pidfd = mesh_pidfd_open(process)
         defer { if pidfd >= 0 { close(pidfd) } }
         while waitpid(process, &status, WNOHANG) == 0 {

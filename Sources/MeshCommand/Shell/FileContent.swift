@@ -1,4 +1,5 @@
 import Glibc
+import SystemIO
 
 /// Whole files, read in one go and never beyond a limit.
 enum FileContent {
@@ -20,17 +21,9 @@ enum FileContent {
     /// Up to `limit` bytes, or all there are.
     static func read(_ descriptor: Int32, named name: String, atMost limit: Int) throws(Complaint) -> [UInt8]
     {
-        var content: [UInt8] = []
-        var buffer = [UInt8](repeating: 0, count: 16_384)
-        while content.count < limit {
-            let count = Glibc.read(descriptor, &buffer, min(buffer.count, limit - content.count))
-            if count == 0 { break }
-            if count < 0 {
-                if errno == EINTR { continue }
-                throw Complaint(
-                    "\(name) can't be read: \(errorText(errno))", fix: "give a plain file", exitCode: 2)
-            }
-            content += buffer[..<count]
+        guard let content = FileBytes.read(descriptor, upTo: limit) else {
+            throw Complaint(
+                "\(name) can't be read: \(errorText(errno))", fix: "give a plain file", exitCode: 2)
         }
         return content
     }
@@ -51,17 +44,6 @@ enum StandardError {
 }
 
 /// False with errno where not everything could be written.
-func writeAll(_ descriptor: Int32, _ bytes: [UInt8]) -> Bool {
-    var offset = 0
-    while offset < bytes.count {
-        let count = bytes[offset...].withUnsafeBytes { write(descriptor, $0.baseAddress, $0.count) }
-        if count < 0 {
-            if errno == EINTR { continue }
-            return false
-        }
-        offset += count
-    }
-    return true
-}
+func writeAll(_ descriptor: Int32, _ bytes: [UInt8]) -> Bool { FileBytes.write(bytes, to: descriptor) }
 
 func errorText(_ code: Int32) -> String { String(cString: strerror(code)) }

@@ -2,6 +2,7 @@
 // do about it, and never repaired or replaced in silence.
 
 import Glibc
+import SystemIO
 
 /// A failure with a file: what was to be done, why it couldn't be, and what the user can do.
 struct FileError: Error, CustomStringConvertible {
@@ -52,18 +53,10 @@ enum OwnFiles {
                 path, "\(status.st_size) bytes, where at most \(byteCountMaximum) make sense",
                 fix: "restore it from a backup")
         }
-        var bytes = [UInt8](repeating: 0, count: Int(status.st_size))
-        var filled = 0
-        while filled < bytes.count {
-            let count = bytes.withUnsafeMutableBytes {
-                Glibc.read(file, $0.baseAddress! + filled, $0.count - filled)
-            }
-            if count < 0 && errno == EINTR { continue }
-            guard count >= 0 else { throw FileError(path, call: "read") }
-            guard count > 0 else { break }
-            filled += count
+        guard let bytes = FileBytes.read(file, upTo: Int(status.st_size)) else {
+            throw FileError(path, call: "read")
         }
-        return Array(bytes.prefix(filled))
+        return bytes
     }
 
     /// Makes or replaces the file in one step: after a crash it is the old or the new one, whole.
@@ -90,15 +83,7 @@ enum OwnFiles {
         let file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, mode)
         guard file >= 0 else { throw FileError(path, call: "open") }
         defer { close(file) }
-        var written = 0
-        while written < bytes.count {
-            let count = bytes.withUnsafeBytes {
-                Glibc.write(file, $0.baseAddress! + written, $0.count - written)
-            }
-            if count < 0 && errno == EINTR { continue }
-            guard count > 0 else { throw FileError(path, call: "write") }
-            written += count
-        }
+        guard FileBytes.write(bytes, to: file) else { throw FileError(path, call: "write") }
         guard !isDurable || fsync(file) == 0 else { throw FileError(path, call: "fsync") }
     }
 

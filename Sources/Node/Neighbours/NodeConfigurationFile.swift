@@ -5,6 +5,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum NodeConfigurationFile {
     enum Outcome: Sendable {
@@ -75,18 +76,12 @@ enum NodeConfigurationFile {
     }
 
     private static func spawn(_ words: [String], output: Int32, error: Int32) -> pid_t? {
-        var actions = posix_spawn_file_actions_t()
-        posix_spawn_file_actions_init(&actions)
-        defer { posix_spawn_file_actions_destroy(&actions) }
-        posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
-        posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO)
-        posix_spawn_file_actions_adddup2(&actions, error, STDERR_FILENO)
-        let arguments = words.map { strdup($0) } + [nil]
-        defer { for argument in arguments { free(argument) } }
-        var processID: pid_t = 0
-        let code = posix_spawn(&processID, words[0], &actions, nil, arguments, mesh_environment())
-        errno = code
-        return code == 0 ? processID : nil
+        ProgramStart(
+            words,
+            descriptors: [
+                .null(STDIN_FILENO), .copy(output, to: STDOUT_FILENO), .copy(error, to: STDERR_FILENO),
+            ]
+        ).run()
     }
 
     /// All that comes until its end, of which the first 64 KiB are kept.

@@ -1,25 +1,14 @@
 // Small files of the runner's own, in folders that are nobody else's.
 
 import Glibc
+import SystemIO
 
 enum OwnFile {
     static let draftSuffix = ".new"
 
     /// Nil where it can't be read, or is longer.
     static func read(_ path: String, atMost limit: Int) -> [UInt8]? {
-        let file = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
-        guard file >= 0 else { return nil }
-        defer { close(file) }
-        var content: [UInt8] = []
-        var chunk = [UInt8](repeating: 0, count: 16_384)
-        while content.count <= limit {
-            let count = Glibc.read(file, &chunk, chunk.count)
-            if count < 0, errno == EINTR { continue }
-            guard count >= 0 else { return nil }
-            if count == 0 { return content }
-            content += chunk[..<count]
-        }
-        return nil
+        FileBytes.read(path, limit: limit, followsLink: false)
     }
 
     /// Replaces the file as a whole: whoever reads it, also after a loss of power, finds the old or the new content.
@@ -31,14 +20,7 @@ enum OwnFile {
         let draft = path + draftSuffix
         let file = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else { throw RunnerFailure("can't write \(draft)", code: errno) }
-        var rest = content[...]
-        while !rest.isEmpty {
-            let count = rest.withUnsafeBytes { write(file, $0.baseAddress, $0.count) }
-            if count < 0, errno == EINTR { continue }
-            guard count > 0 else { break }
-            rest = rest.dropFirst(count)
-        }
-        let isWritten = rest.isEmpty && (!isSynced || fsync(file) == 0)
+        let isWritten = FileBytes.write(content, to: file) && (!isSynced || fsync(file) == 0)
         let code = errno
         close(file)
         guard isWritten, rename(draft, path) == 0 else {

@@ -6,6 +6,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct VolumeAgentProcess {
     private var process: pid_t?

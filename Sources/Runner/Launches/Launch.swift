@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct Launch {
     let files: KeptFiles
@@ -127,23 +128,5 @@ struct Launch {
             values[name] = variable
         }
         return names.compactMap { values[$0] }
-    }
-}
-
-/// Strings as C wants them: an array that ends with null.
-struct CStrings {
-    let pointers: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>
-    private let count: Int
-
-    init(_ strings: [String]) {
-        count = strings.count
-        pointers = .allocate(capacity: count + 1)
-        for (index, string) in strings.enumerated() { pointers[index] = strdup(string) }
-        pointers[count] = nil
-    }
-
-    func free() {
-        for index in 0..<count { Glibc.free(pointers[index]) }
-        pointers.deallocate()
     }
 }

@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct Preparing {
     let preparation: Preparation

@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import Primitives
+import SystemIO
 
 final class SnapshotWorker {
     /// No verb of the command's own.
@@ -30,18 +31,14 @@ final class SnapshotWorker {
         let (own, other) = try FrameStream.pair()
         defer { close(other.descriptor) }
         stream = own
-        var actions = posix_spawn_file_actions_t()
-        posix_spawn_file_actions_init(&actions)
-        defer { posix_spawn_file_actions_destroy(&actions) }
-        posix_spawn_file_actions_adddup2(&actions, other.descriptor, STDIN_FILENO)
         // The store stays locked while the worker lives, even if this process is killed.
-        posix_spawn_file_actions_adddup2(&actions, store.lock, STDOUT_FILENO)
-        let arguments = words.map { strdup($0) } + [nil]
-        defer { for argument in arguments { free(argument) } }
-        let code = posix_spawn(&process, words[0], &actions, nil, arguments, mesh_environment())
-        guard code == 0 else {
-            throw Complaint("\(words[0]) can't be started: \(errorText(code))", fix: "check its permissions")
+        let start = ProgramStart(
+            words,
+            descriptors: [.copy(other.descriptor, to: STDIN_FILENO), .copy(store.lock, to: STDOUT_FILENO)])
+        guard let started = start.run() else {
+            throw Complaint("\(words[0]) can't be started: \(errorText(errno))", fix: "check its permissions")
         }
+        process = started
     }
 
     deinit {

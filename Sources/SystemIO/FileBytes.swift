@@ -1,0 +1,42 @@
+// Whole files and streams, read and written to their ends. Failures are in errno, and each shell puts them into its own words.
+
+import Glibc
+
+package enum FileBytes {
+    /// The whole file; nil where it can't be read, or is longer (EFBIG).
+    package static func read(_ path: String, limit: Int, followsLink: Bool = true) -> [UInt8]? {
+        let file = open(path, O_RDONLY | O_CLOEXEC | (followsLink ? 0 : O_NOFOLLOW))
+        guard file >= 0 else { return nil }
+        defer { close(file) }
+        guard let content = read(file, upTo: limit + 1) else { return nil }
+        guard content.count > limit else { return content }
+        errno = EFBIG
+        return nil
+    }
+
+    /// So many bytes, or all that there are.
+    package static func read(_ descriptor: Int32, upTo limit: Int) -> [UInt8]? {
+        var content: [UInt8] = []
+        var chunk = [UInt8](repeating: 0, count: min(max(0, limit), 16_384))
+        while content.count < limit {
+            let count = Glibc.read(descriptor, &chunk, min(chunk.count, limit - content.count))
+            if count < 0, errno == EINTR { continue }
+            guard count >= 0 else { return nil }
+            if count == 0 { break }
+            content += chunk[..<count]
+        }
+        return content
+    }
+
+    /// False where not all of them could be written.
+    package static func write(_ bytes: [UInt8], to descriptor: Int32) -> Bool {
+        var rest = bytes[...]
+        while !rest.isEmpty {
+            let count = rest.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
+            if count < 0, errno == EINTR { continue }
+            guard count > 0 else { return false }
+            rest = rest.dropFirst(count)
+        }
+        return true
+    }
+}
