@@ -4,7 +4,7 @@ import Primitives
 
 extension Gossip {
     package mutating func heard(
-        _ message: GossipMessage, from link: Link, at now: MonotonicTime, effects: inout [Effect]
+        _ message: OverlayMessage, from link: Link, at now: MonotonicTime, effects: inout [Effect]
     ) {
         guard let place = place(of: link) else { return }
         noteWord(place, at: now, effects: &effects)

@@ -28,7 +28,7 @@ package struct Gossip: Sendable {
 
     package enum Effect: Equatable, Sendable {
         case push(NewsID, to: Link)
-        case say(GossipMessage, to: Link)
+        case say(OverlayMessage, to: Link)
         /// Tell it the sums of all that is held.
         case compare(with: Link)
         /// Take another neighbour in its place.

@@ -21,7 +21,7 @@ package struct Inventory: Sendable {
     /// The other's sums have come.
     ///
     /// - Returns: what to answer; nil where both hold the same.
-    package func answer(to sums: [UInt64]) -> GossipMessage? {
+    package func answer(to sums: [UInt64]) -> OverlayMessage? {
         guard sums.count == self.sums.count else { return nil }
         var parts: UInt64 = 0
         var held: [NewsID] = []

@@ -40,11 +40,11 @@ extension HostPlacer {
 
     /// Where each host has one, in an order of the hosts that all of them know.
     private func isTurnOfHost(_ slot: Slot, _ wish: PlacedWish) -> Bool {
-        let own = RendezvousOrder.rank(sheet.host, for: slot)
+        let own = HostRanking.rank(sheet.host, for: slot)
         return holders(of: slot).allSatisfy { host in
             guard host != sheet.host, let claim = claim(of: slot, by: host) else { return true }
             if claim.version == wish.version { return claim.isProved }
-            return RendezvousOrder.rank(host, for: slot) > own
+            return HostRanking.rank(host, for: slot) > own
         }
     }
 

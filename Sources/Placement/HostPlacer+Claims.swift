@@ -191,7 +191,7 @@ extension HostPlacer {
         func order(_ host: String) -> (Int, UInt64, UInt64) {
             (
                 isLeaving(slot, host) ? 1 : 0, claim(of: slot, by: host)?.epoch ?? .max,
-                RendezvousOrder.rank(host, for: slot)
+                HostRanking.rank(host, for: slot)
             )
         }
         return order(one) < order(other)

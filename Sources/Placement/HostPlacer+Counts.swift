@@ -56,7 +56,7 @@ extension HostPlacer {
         let others = knowledge.living.compactMap { knowledge.hosts[$0]?.sheet }
         let stated = (others + (butOwn ? [] : [sheet])).filter { $0.counts[name] != nil }
         return stated.min {
-            RendezvousOrder.rank($0.host, for: Slot(name)) < RendezvousOrder.rank($1.host, for: Slot(name))
+            HostRanking.rank($0.host, for: Slot(name)) < HostRanking.rank($1.host, for: Slot(name))
         }?.counts[name]?.number
     }
 }

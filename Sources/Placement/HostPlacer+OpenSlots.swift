@@ -82,7 +82,7 @@ extension HostPlacer {
         let epoch = nextEpoch(of: slot)
         // One for an earlier claim was answered by that.
         if let own = sheet.asks[slot], own.epoch < epoch { withdraw(slot) }
-        func rank(_ host: String) -> UInt64 { RendezvousOrder.rank(host, for: slot) }
+        func rank(_ host: String) -> UInt64 { HostRanking.rank(host, for: slot) }
         let asks = (knowledge.askers[slot] ?? []).compactMap { asker -> (rank: UInt64, host: String)? in
             guard knowledge.living.contains(asker), let ask = knowledge.hosts[asker]?.sheet.asks[slot],
                 ask.epoch >= epoch
@@ -155,8 +155,8 @@ extension HostPlacer {
 
     /// Whether this host finds places for a workload whose own finder is gone.
     func isFirst(for workload: WorkloadName) -> Bool {
-        let own = RendezvousOrder.rank(sheet.host, for: Slot(workload))
-        return knowledge.living.allSatisfy { RendezvousOrder.rank($0, for: Slot(workload)) > own }
+        let own = HostRanking.rank(sheet.host, for: Slot(workload))
+        return knowledge.living.allSatisfy { HostRanking.rank($0, for: Slot(workload)) > own }
     }
 
     /// The host with the fewest of the workload's instances, and of those the least loaded.
@@ -170,7 +170,7 @@ extension HostPlacer {
                 && known.hasRoom(on: host, for: wish)
         }
         let orders = fit.map {
-            (known.order(of: $0, for: wish), RendezvousOrder.rank($0.host, for: slot), $0.host)
+            (known.order(of: $0, for: wish), HostRanking.rank($0.host, for: slot), $0.host)
         }
         let best = orders.min { ($0.0.0, $0.0.1, $0.1) < ($1.0.0, $1.0.1, $1.1) }?.2
         if let best { known.add(slot, wish, on: best) }

@@ -25,7 +25,7 @@ enum NodeStart {
         if SystemNode.serves(paths) { return }
         try refuseReadOnly(paths.state, "state", "MESH_STATE_DIR")
         try refuseReadOnly(paths.runtime, "runtime", "MESH_RUNTIME_DIR")
-        if NodeUnit.start() { return }
+        if NodeStartUnit.start() { return }
         let complaints = open(
             complaintFile(paths), O_WRONLY | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
         defer { if complaints >= 0 { close(complaints) } }

@@ -3,7 +3,7 @@
 
 import Glibc
 
-enum NodeUnit {
+enum NodeStartUnit {
     private static let name = "mesh-node.service"
     /// The unit runs without them: a node of other folders, or of a test's, isn't its.
     private static let foreign = [

@@ -63,7 +63,7 @@ package enum NodeMessage: Hashable, Sendable {
     case renewal(request: [UInt8])
     case renewed(certificate: [UInt8])
     /// Between nodes: what is new is named, asked for, and compared.
-    case news(GossipMessage)
+    case news(OverlayMessage)
     /// Between nodes: a `ManagerStatement`.
     case manager(statement: [UInt8])
     /// This node's trust bundle has got this number. A sidecar with an older one renews its certificate. A neighbour
@@ -312,7 +312,7 @@ extension NodeMessage {
         case 6: self = .policy(try PolicyMessage(try fields.item(0, "policy message")))
         case 32...37: self = try NodeMessage.ofHosts(kind, fields)
         case ReachMessage.kinds: self = .reach(try ReachMessage(kind, fields))
-        case 48: self = .news(try GossipMessage(fields.items))
+        case 48: self = .news(try OverlayMessage(fields.items))
         case 50:
             self = .manager(
                 statement: try fields.bytes(0, "statement", maximum: Limits.managerStatementBytesMaximum))

@@ -61,7 +61,7 @@ extension TopicTable {
         guard absences.missed.count < Limits.missedHostsMaximum else { return }
         absences.missed[host] = word.id
         testify(ownName, misses: word)
-        effects.append(.miss(GossipMessage.packed(absences.missed.values.sorted())))
+        effects.append(.miss(OverlayMessage.packed(absences.missed.values.sorted())))
     }
 
     /// A host has said something new.
@@ -100,7 +100,7 @@ extension KnownHost {
     package static let missedKey = "missed"
 
     static func missed(by host: Announcement) -> Set<NewsID> {
-        let ids = try? GossipMessage.unpacked(host.extensions[missedKey] ?? [])
+        let ids = try? OverlayMessage.unpacked(host.extensions[missedKey] ?? [])
         return Set(ids?.prefix(Limits.missedHostsMaximum) ?? [])
     }
 }

@@ -37,7 +37,7 @@ struct Listening: Sendable {
 }
 
 /// Who listens to what at one moment.
-struct Listeners {
+struct TopicListeners {
     var neighbours: [String: HostTopics] = [:]
     /// Of all hosts that aren't neighbours.
     var others = HostTopics()
@@ -50,9 +50,9 @@ struct Listeners {
 }
 
 extension TopicTable {
-    func listeners(at now: MonotonicTime) -> Listeners {
+    func listeners(at now: MonotonicTime) -> TopicListeners {
         let linked = Set(neighbours.values.compactMap(\.host))
-        var listeners = Listeners()
+        var listeners = TopicListeners()
         for entry in store?.hostAnnouncements ?? [] where now < entry.expires {
             let identity = entry.announcement.identity
             guard case .host(let name) = identity.subject, identity != ownHost else { continue }
@@ -77,7 +77,7 @@ extension TopicTable {
     // MARK: What others listen to
 
     /// A neighbour that hasn't said what it listens to is sent everything when it comes.
-    mutating func noteSilence(of host: String?, _ listeners: Listeners, at now: MonotonicTime) {
+    mutating func noteSilence(of host: String?, _ listeners: TopicListeners, at now: MonotonicTime) {
         guard let host, listeners.neighbours[host] == nil else { return }
         listening.heard[host] = Listening.Heard(instance: nil, topics: .everything)
         listening.silenceEnds = listening.silenceEnds ?? now + Limits.hostSilenceSpan

@@ -135,7 +135,7 @@ extension TopicTable {
     // MARK: What neighbours say of it
 
     mutating func heard(
-        _ message: GossipMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
+        _ message: OverlayMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
         switch message {
         case .sums(let sums):
@@ -169,7 +169,7 @@ extension TopicTable {
     }
 
     private mutating func hear(
-        _ message: GossipMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
+        _ message: OverlayMessage, _ neighbour: Neighbour, at now: Now, effects: inout [Effect]
     ) {
         act(at: now, effects: &effects) {
             $0.heard(message, from: neighbour.number, at: now.monotonic, effects: &$1)

@@ -82,7 +82,7 @@ package struct MeetingNode {
 
 extension NodeMessage {
     /// For who counts them.
-    fileprivate static func gossipSort(_ message: GossipMessage) -> String {
+    fileprivate static func gossipSort(_ message: OverlayMessage) -> String {
         switch message {
         case .have: "have"
         case .want: "want"

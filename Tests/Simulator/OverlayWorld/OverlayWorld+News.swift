@@ -105,7 +105,7 @@ extension OverlayWorld {
         add(.item(UInt32(item), from: from, to: to), after: delay(from, to) + late)
     }
 
-    mutating func say(_ message: GossipMessage, from: UInt32, to: UInt32) {
+    mutating func say(_ message: OverlayMessage, from: UInt32, to: UInt32) {
         count(OverlayWorld.bytes(of: message), of: from)
         add(.word(message, from: from, to: to), after: delay(from, to))
     }
@@ -116,7 +116,7 @@ extension OverlayWorld {
     }
 
     /// With the record and the headers of a packet around it.
-    static func bytes(of message: GossipMessage) -> Int {
+    static func bytes(of message: OverlayMessage) -> Int {
         let around = 2 + 16 + 5 + 66
         return switch message {
         case .have(let ids), .want(let ids), .lack(let ids), .holds(let ids, _): around + 8 * ids.count
@@ -131,7 +131,7 @@ extension OverlayWorld {
         Inventory(nodes[Int(index)].held.lazy.filter { $0 > 0 }.map { Self.id(of: Int($0 - 1)) })
     }
 
-    mutating func heard(_ message: GossipMessage, from: UInt32, at index: UInt32) {
+    mutating func heard(_ message: OverlayMessage, from: UInt32, at index: UInt32) {
         guard nodes[Int(index)].release != .former else { return }
         if nodes[Int(index)].conduct == .withholds, case .want = message { return }
         switch message {

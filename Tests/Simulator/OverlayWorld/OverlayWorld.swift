@@ -13,7 +13,7 @@ import Primitives
 package struct OverlayWorld {
     enum Event {
         case item(UInt32, from: UInt32, to: UInt32)
-        case word(GossipMessage, from: UInt32, to: UInt32)
+        case word(OverlayMessage, from: UInt32, to: UInt32)
         /// A first flight, and its answer; nil: refused.
         case call(from: UInt32, to: UInt32)
         case answer(from: UInt32, to: UInt32, isWilling: Bool)

@@ -5,7 +5,7 @@ import Primitives
 /// A hash of the signed bytes.
 package typealias NewsID = UInt64
 
-package enum GossipMessage: Hashable, Sendable {
+package enum OverlayMessage: Hashable, Sendable {
     /// The sender has these. With none: it knows what digests are.
     case have([NewsID])
     /// Send me these, and from now on what is new at once.
@@ -24,16 +24,16 @@ package enum GossipMessage: Hashable, Sendable {
 
 // MARK: - Encoding
 
-extension GossipMessage {
+extension OverlayMessage {
     /// An unsigned integer, a byte string, and a set of parts where there is one.
     package var items: [CBOR] {
         switch self {
-        case .have(let ids): [.unsigned(0), .bytes(GossipMessage.packed(ids))]
-        case .want(let ids): [.unsigned(1), .bytes(GossipMessage.packed(ids))]
-        case .lack(let ids): [.unsigned(2), .bytes(GossipMessage.packed(ids))]
+        case .have(let ids): [.unsigned(0), .bytes(OverlayMessage.packed(ids))]
+        case .want(let ids): [.unsigned(1), .bytes(OverlayMessage.packed(ids))]
+        case .lack(let ids): [.unsigned(2), .bytes(OverlayMessage.packed(ids))]
         case .slower: [.unsigned(3), .bytes([])]
-        case .sums(let sums): [.unsigned(4), .bytes(GossipMessage.packed(sums))]
-        case .holds(let ids, let parts): [.unsigned(5), .bytes(GossipMessage.packed(ids)), .unsigned(parts)]
+        case .sums(let sums): [.unsigned(4), .bytes(OverlayMessage.packed(sums))]
+        case .holds(let ids, let parts): [.unsigned(5), .bytes(OverlayMessage.packed(ids)), .unsigned(parts)]
         case .later(let kind): [.unsigned(kind), .bytes([])]
         }
     }
@@ -46,7 +46,7 @@ extension GossipMessage {
             self = .later(kind: kind)
             return
         }
-        let numbers = try GossipMessage.unpacked(bytes)
+        let numbers = try OverlayMessage.unpacked(bytes)
         switch kind {
         case 0: self = .have(numbers)
         case 1: self = .want(numbers)

@@ -3,7 +3,7 @@
 import Primitives
 import SidecarProtocol
 
-enum RendezvousOrder {
+enum HostRanking {
     /// The same number everywhere for this host and slot; the lowest comes first.
     static func rank(_ host: String, for slot: Slot) -> UInt64 {
         let workload = hash(slot.workload.name, hash(slot.workload.namespace, 0xCBF2_9CE4_8422_2325))
