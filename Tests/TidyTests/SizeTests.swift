@@ -36,6 +36,24 @@ struct SizeTests {
         }
     }
 
+    @Test("no two modules have a type of the same name")
+    func namesAreSingle() {
+        var places: [String: [String]] = [:]
+        for file in SourceTree.swift where file.path.hasPrefix("Sources/") {
+            for line in file.lines where line.first?.isLetter == true {
+                let words = line.split { !$0.isLetter && !$0.isNumber }.drop {
+                    $0 == "package" || $0 == "final"
+                }
+                guard let kind = words.first, ["struct", "class", "enum"].contains(kind),
+                    let name = words.dropFirst().first
+                else { continue }
+                places[String(name), default: []].append(file.path)
+            }
+        }
+        #expect(places.count > 500)
+        for (name, paths) in places { #expect(paths.count == 1, "\(name): \(paths)") }
+    }
+
     @Test("every limit is one that the program keeps to")
     func limitsAreKept() throws {
         // Wherever `Limits` is extended, up to the brace that ends it.

@@ -45,7 +45,7 @@ private final class Scene {
             guard count < limit else { throw Cut() }
             let (id, block) = queue[count]
             count += 1
-            var bytes = try OpenFile(SnapshotStore.file(id, in: snapshot), O_RDONLY)
+            var bytes = try CopiedFile(SnapshotStore.file(id, in: snapshot), O_RDONLY)
                 .read(index.nodes[id]?.length(of: block) ?? 0, at: block * SnapshotIndex.blockBytes)
             if isDamaged { bytes[0] ^= 1 }
             return bytes

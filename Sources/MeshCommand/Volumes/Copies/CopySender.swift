@@ -56,7 +56,7 @@ struct CopySender {
             guard let node = index.nodes[numbers[0]], node.isFile,
                 numbers.dropFirst().allSatisfy({ $0 < node.blocks })
             else { throw VolumeMessage.unexpected }
-            let file = try OpenFile(SnapshotStore.file(numbers[0], in: snapshot.store.folder), O_RDONLY)
+            let file = try CopiedFile(SnapshotStore.file(numbers[0], in: snapshot.store.folder), O_RDONLY)
             for block in numbers.dropFirst().map({ Int($0) }) {
                 try link.send(try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes))
             }

@@ -63,11 +63,11 @@ struct HeldCopy {
         }
         try DiskRoom.need(bytes, at: store.folder)
         try request(wanted.map { [$0.id] + $0.blocks.map { UInt64($0) } })
-        let journal = try OpenFile(journalFile, O_WRONLY | O_CREAT | O_TRUNC)
+        let journal = try CopiedFile(journalFile, O_WRONLY | O_CREAT | O_TRUNC)
         var end = 0
         for (id, blocks, isNew) in wanted {
             guard let node = new.nodes[id] else { continue }
-            let file = isNew ? try OpenFile(SnapshotStore.file(id, in: store.folder), O_WRONLY) : journal
+            let file = isNew ? try CopiedFile(SnapshotStore.file(id, in: store.folder), O_WRONLY) : journal
             for block in blocks {
                 let content = try next()
                 guard content.count == node.length(of: block),
@@ -93,7 +93,7 @@ struct HeldCopy {
         let path = SnapshotStore.file(id, in: store.folder)
         var node = wanted
         node.size = (FileStatus(path)?.size ?? 0) > 0 ? wanted.size : 0
-        let file = try OpenFile(path, O_RDWR | O_CREAT)
+        let file = try CopiedFile(path, O_RDWR | O_CREAT)
         if node.size > 0 { try file.resize(node.size) }
         node.content = try (0..<node.blocks).flatMap { block in
             try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes).withUnsafeBytes(
@@ -109,7 +109,7 @@ struct HeldCopy {
         guard FileStatus(nextFile) != nil else { return }
         let new = try SnapshotStore.index(nextFile)
         let old = (try? SnapshotStore.index(indexFile)) ?? SnapshotIndex()
-        let journal = try OpenFile(journalFile, O_RDONLY)
+        let journal = try CopiedFile(journalFile, O_RDONLY)
         var (offset, changed) = (0, [UInt64]())
         for id in new.nodes.keys.sorted() {
             guard let node = new.nodes[id], node.isFile else { continue }
@@ -118,7 +118,7 @@ struct HeldCopy {
             guard !blocks.isEmpty || former?.size != node.size else { continue }
             let path = SnapshotStore.file(id, in: store.folder)
             guard !blocks.isEmpty || former != nil || FileStatus(path)?.size != node.size else { continue }
-            let file = try OpenFile(path, O_WRONLY)
+            let file = try CopiedFile(path, O_WRONLY)
             try file.resize(node.size)
             for block in blocks {
                 let length = node.length(of: block)
@@ -175,7 +175,7 @@ struct HeldCopy {
 }
 
 /// A file of a snapshot, closed with its last use.
-final class OpenFile {
+final class CopiedFile {
     private let path: String
     private let descriptor: Int32
 
