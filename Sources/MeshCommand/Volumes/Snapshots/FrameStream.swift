@@ -1,5 +1,6 @@
 // Messages on a blocking stream socket: 4 bytes of length, big-endian, then the bytes.
 
+import CLinuxShims
 import Glibc
 
 struct FrameStream {
