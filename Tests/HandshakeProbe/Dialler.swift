@@ -149,7 +149,7 @@ private final class Finding {
                             workload: callee, topic: topic, versions: announcement.versions), credential
                     ))
             case .policy, .refused, .tombstone, .reachable, .detours, .callRequested, .callWaits,
-                .disconnected:
+                .trust, .disconnected:
                 break
             }
         }
