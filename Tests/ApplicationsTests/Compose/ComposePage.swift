@@ -28,7 +28,7 @@ enum ComposePage {
         | who calls whom | services that share a network, on every port. Others can't, on whatever port |
         | outside | `public` and `lan`, but for services whose networks are all `internal` |
         | images | fetched where they are missing, and built by `buildah`; `mesh apply --pull` does both anew |
-        | volumes | `mesh volume list`, `backup shop/data data.tar.gz`, `restore shop/data data.tar.gz`, `remove` |
+        | volumes | `mesh volume list`, `backup shop/data data.tar.gz`, `restore shop/data data.tar.gz`, `remove`; [copies and moves](DATA.md) |
 
         ## mesh's own keys
 
