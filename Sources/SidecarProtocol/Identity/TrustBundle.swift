@@ -107,6 +107,7 @@ extension TrustBundle {
             roster = ManagerRoster(founding: listed)
         }
         roots = roster.roots
+        guard Set(roots.map(\.trustDomain)) == [trustDomain] else { throw .invalid(field: "managers") }
         encoded = bytes
     }
 
