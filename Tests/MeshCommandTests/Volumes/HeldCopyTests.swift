@@ -7,7 +7,7 @@ import Testing
 @testable import MeshCommand
 
 /// A volume, its snapshot and a copy of that, in a folder of their own.
-private final class Scene {
+final class CopyScene {
     struct Cut: Error {}
 
     let top = "/tmp/mesh-copies-\(UUID().uuidString)"
@@ -74,7 +74,7 @@ private final class Scene {
 struct HeldCopyTests {
     @Test("only changed blocks travel, and neither zeros nor renamed files")
     func differences() throws {
-        let scene = try Scene()
+        let scene = try CopyScene()
         try scene.write("table", blocks: [1, 0, 0, 4], more: 10)
         try scene.write("log", blocks: [5, 6])
         #expect(try scene.send() == 5)
@@ -87,7 +87,7 @@ struct HeldCopyTests {
 
     @Test("a transfer that breaks off at any block leaves the older copy whole, and the next one finishes")
     func cuts() throws {
-        let scene = try Scene()
+        let scene = try CopyScene()
         var numbers = SeededNumbers(state: 1)
         try scene.send()
         var cuts = 0
@@ -99,7 +99,7 @@ struct HeldCopyTests {
                 let blocks = (0..<numbers.next() % 5).map { _ in UInt8(numbers.next() % 3) }
                 try scene.write(name, blocks: blocks, more: Int(numbers.next() % 3) * 100)
             }
-            do { try scene.send(cutAfter: Int(numbers.next() % 5)) } catch is Scene.Cut {
+            do { try scene.send(cutAfter: Int(numbers.next() % 5)) } catch is CopyScene.Cut {
                 cuts += 1
                 #expect(try scene.copied() == before)
                 try scene.send()
@@ -111,9 +111,9 @@ struct HeldCopyTests {
 
     @Test("a first copy goes on where it broke off, and a damaged block is refused")
     func resumes() throws {
-        let scene = try Scene()
+        let scene = try CopyScene()
         try scene.write("table", blocks: [1, 2, 3, 4, 5])
-        #expect(throws: Scene.Cut.self) { try scene.send(cutAfter: 3) }
+        #expect(throws: CopyScene.Cut.self) { try scene.send(cutAfter: 3) }
         #expect(throws: Complaint.self) { try scene.send(isDamaged: true) }
         #expect(try scene.send() == 2)
         #expect(try scene.copied() == scene.original())
@@ -121,7 +121,7 @@ struct HeldCopyTests {
 
     @Test("an update that is on the disk is finished after a crash")
     func replays() throws {
-        let scene = try Scene()
+        let scene = try CopyScene()
         try scene.write("table", blocks: [1, 2])
         try scene.send()
         try scene.write("table", blocks: [1, 3, 4])

@@ -34,6 +34,22 @@ import Testing
             }
         ),
         (
+            "log-batch",
+            { bytes in
+                guard let batch = try? LogBatch(canonical: bytes) else { return }
+                precondition((try? LogBatch(canonical: batch.encoded())) == batch)
+            }
+        ),
+        (
+            "postgres-control",
+            { bytes in
+                guard let control = PostgresControl(control: bytes, pidFile: Array("1\n/d\n2\n".utf8)) else {
+                    return
+                }
+                precondition(control.name(ofSegment: control.checkpoint / control.segmentBytes).count == 24)
+            }
+        ),
+        (
             "volume-message",
             { bytes in
                 guard let message = try? VolumeMessage(canonical: bytes) else { return }
@@ -50,6 +66,11 @@ import Testing
             .blocks([[1, 2], [3]]), .renewed(hosts: ["b"], time: 1, pauseMilliseconds: 2),
         ]
         try Mutations.check("snapshot-index", of: Self.properties, from: [Self.index().encoded()])
+        let batch = LogBatch(
+            outcome: .complete, start: LogPosition(identity: [1], page: 8_192, snapshotTime: 1))
+        try Mutations.check("log-batch", of: Self.properties, from: [batch.encoded()])
+        try Mutations.check(
+            "postgres-control", of: Self.properties, from: [PostgresLogTests.control(checkpoint: 1)])
         try Mutations.check("volume-message", of: Self.properties, from: messages.map { $0.encoded() })
     }
 

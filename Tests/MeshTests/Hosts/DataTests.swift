@@ -6,34 +6,34 @@ import Testing
 
 @Suite("Data that stays with its service", .timeLimit(.minutes(10)))
 struct DataTests {
-    private static let slow = Duration.seconds(90)
+    static let slow = Duration.seconds(90)
 
     @discardableResult
-    private func succeed(_ host: Host, _ words: String...) async throws -> String {
+    func succeed(_ host: Host, _ words: String...) async throws -> String {
         let outcome = try await host.start(["mesh"] + words, as: words[0]).outcome(within: Self.slow)
         try #require(outcome.isSuccess, "\(words): \(outcome)")
         return outcome.output
     }
 
-    private func join(_ guests: [Host], to host: Host, mayRun names: String = "*/*") async throws {
+    func join(_ guests: [Host], to host: Host, mayRun names: String = "*/*") async throws {
         let code = try await host.invite("--may-run", names, "--hosts", "\(guests.count)")
         for guest in guests { try await succeed(guest, "join", "--host", guest.name, code) }
     }
 
     /// The first host has the machine's name.
-    private func ownName(_ host: Host) async throws -> String {
+    func ownName(_ host: Host) async throws -> String {
         try #require(
             try JSON(parsing: try await succeed(host, "hosts", "--json")).list.first { $0["own"].isTrue }?[
                 "host"
             ].text)
     }
 
-    private func volumes(_ host: Host) async throws -> [JSON] {
+    func volumes(_ host: Host) async throws -> [JSON] {
         let list = try JSON(parsing: try await succeed(host, "volume", "list", "--json"))
         return list["volumes"].list + list["elsewhere"].list
     }
 
-    private func holders(of volume: String, _ host: Host) async throws -> [String] {
+    func holders(of volume: String, _ host: Host) async throws -> [String] {
         try await volumes(host).first { $0["volume"].text == volume }?["copies"].list.compactMap {
             $0["host"].text
         } ?? []
@@ -48,7 +48,7 @@ struct DataTests {
 
     // MARK: The first host burns
 
-    private static let postgres = "/usr/lib/postgresql/15"
+    static let postgres = "/usr/lib/postgresql/15"
 
     private static let database = """
         export PATH=$PATH:\(postgres)/bin PGDATA=/data/pg
@@ -90,7 +90,7 @@ struct DataTests {
             """, to: "compose.yaml")
     }
 
-    private func shopImage(_ mesh: Mesh) async throws -> String {
+    func shopImage(_ mesh: Mesh) async throws -> String {
         try Skip.unlessInstalled("busybox", Self.postgres + "/bin/postgres")
         let more = """
             mkdir -p .\(Self.postgres)/bin .\(Self.postgres)/lib usr/share/postgresql srv/cgi-bin

@@ -86,6 +86,11 @@ struct HeldCopy {
         try replay()
     }
 
+    /// Writes the record of the snapshot that it now is.
+    func publish(_ record: VolumeRecord) throws {
+        try HeldLog(of: volumes, paths).begin(after: record, in: store.folder)
+    }
+
     /// Makes a new file, or keeps what an earlier transfer has brought of it.
     ///
     /// - Returns: an index with that file as it is now.
@@ -159,6 +164,7 @@ struct HeldCopy {
             taken.remove()
             guard rename(store.folder, taken.folder) == 0 else { throw DiskRoom.failure(taken.folder) }
         }
+        try HeldLog(of: volumes, paths).merge(into: taken.folder)
         let tree = try SnapshotUnpacking.unpack(taken.folder)
         let records = VolumeRecords(paths: paths)
         for volume in kept { try volume.take(from: tree, paths) }
@@ -168,6 +174,7 @@ struct HeldCopy {
     }
 
     func remove(_ record: VolumeRecord) throws {
+        try HeldLog(of: volumes, paths).remove()
         VolumeRecords(paths: paths).remove(record)
         store.remove()
         try SnapshotStore(.taken, of: volumes, in: paths).remove()
@@ -177,14 +184,34 @@ struct HeldCopy {
 /// A file of a snapshot, closed with its last use.
 final class CopiedFile {
     private let path: String
-    private let descriptor: Int32
+    let descriptor: Int32
 
     init(_ path: String, _ flags: Int32) throws {
         (self.path, descriptor) = (path, open(path, flags | O_CLOEXEC, 0o600))
         guard descriptor >= 0 else { throw DiskRoom.failure(path) }
     }
 
+    private init(descriptor: Int32, path: String) { (self.descriptor, self.path) = (descriptor, path) }
+
     deinit { if descriptor >= 0 { close(descriptor) } }
+
+    /// A file or folder in this folder, for reading. No link is followed, and no device opened.
+    func child(_ name: [UInt8]) -> CopiedFile? {
+        var status = stat()
+        guard fstatat(descriptor, name.terminated, &status, AT_SYMLINK_NOFOLLOW) == 0,
+            [S_IFREG, S_IFDIR].contains(status.st_mode & S_IFMT)
+        else { return nil }
+        let file = openat(
+            descriptor, name.terminated, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC)
+        return file < 0 ? nil : CopiedFile(descriptor: file, path: path)
+    }
+
+    func child(_ name: String) -> CopiedFile? { child(Array(name.utf8)) }
+
+    /// Its first bytes, or all that it has.
+    func head(_ count: Int) -> [UInt8] {
+        (try? FileContent.read(descriptor, named: path, atMost: count)) ?? []
+    }
 
     func resize(_ size: Int) throws {
         guard ftruncate(descriptor, size) == 0 else { throw DiskRoom.failure(path) }

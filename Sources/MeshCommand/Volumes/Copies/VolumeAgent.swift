@@ -168,6 +168,7 @@ final class VolumeAgent {
         }
         guard !here.isEmpty, let own = hosts.first(where: { $0.sheet.host == host })?.sheet else { return }
         guard group.copies > 1 else { return tidy(group, hosts) }
+        for sender in LogSender.all(of: group, hosts, paths) { start(sender.name, sender.run) }
         // A first copy of a database that is still setting itself up wouldn't start.
         let isCopied = hosts.contains { !$0.sheet.details.copies(of: here).isEmpty }
         guard isCopied || !group.claims(on: own).contains(where: { $0.standing == .starting }) else { return }

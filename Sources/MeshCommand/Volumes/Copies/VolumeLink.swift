@@ -155,8 +155,8 @@ final class VolumeLink {
     func send(_ message: VolumeMessage) throws { try send(message.encoded()) }
 
     /// Throws the other side's refusal.
-    func answer() throws -> VolumeMessage {
-        stream.setPatience(seconds: VolumeLink.workSeconds)
+    func answer(within seconds: Int = workSeconds) throws -> VolumeMessage {
+        stream.setPatience(seconds: seconds)
         defer { stream.setPatience(seconds: 3 * VolumeLink.silenceSeconds) }
         guard let message = try? VolumeMessage(canonical: try receive(atMost: SnapshotIndex.bytesMaximum))
         else {
@@ -164,6 +164,11 @@ final class VolumeLink {
         }
         if case .refused(let what, let fix) = message { throw Complaint(what, fix: fix) }
         return message
+    }
+
+    func answerBytes(within seconds: Int) throws -> [UInt8] {
+        guard case .bytes(let bytes) = try answer(within: seconds) else { throw VolumeMessage.unexpected }
+        return bytes
     }
 
     /// Sends a request, and waits until it is done.

@@ -14,6 +14,8 @@ enum VolumeMessage: Equatable {
     /// To a future home: the copy of this moment, or a later one, becomes the volume.
     case adopt(volume: String, time: UInt64)
     case drop(volume: String)
+    /// A home begins to send PostgreSQL's log: each `LogPosition` in `bytes` is answered by a `LogBatch`.
+    case log(volume: String)
 
     case done
     case more
@@ -22,6 +24,7 @@ enum VolumeMessage: Equatable {
     /// These hosts have the snapshot of this moment.
     case renewed(hosts: [String], time: UInt64, pauseMilliseconds: UInt64)
     case refused(what: String, fix: String)
+    case bytes([UInt8])
 
     static let unexpected = Complaint("its message can't be read", fix: "install the same mesh on all hosts")
 
@@ -35,6 +38,8 @@ enum VolumeMessage: Equatable {
             case .prepare(let volume): [.unsigned(3), .text(volume)]
             case .adopt(let volume, let time): [.unsigned(4), .text(volume), .unsigned(time)]
             case .drop(let volume): [.unsigned(5), .text(volume)]
+            case .log(let volume): [.unsigned(60), .text(volume)]
+            case .bytes(let bytes): [.unsigned(61), .bytes(bytes)]
             case .done: [.unsigned(20)]
             case .more: [.unsigned(21)]
             case .blocks(let files): [.unsigned(22), .array(files.map { .array($0.map { .unsigned($0) }) })]
@@ -58,6 +63,8 @@ enum VolumeMessage: Equatable {
         case (.unsigned(4), .text(let volume), .unsigned(let time), _):
             self = .adopt(volume: volume, time: time)
         case (.unsigned(5), .text(let volume), _, _): self = .drop(volume: volume)
+        case (.unsigned(60), .text(let volume), _, _): self = .log(volume: volume)
+        case (.unsigned(61), .bytes(let bytes), _, _): self = .bytes(bytes)
         case (.unsigned(20), _, _, _): self = .done
         case (.unsigned(21), _, _, _): self = .more
         case (.unsigned(22), .array(let files), _, _): self = .blocks(try files.map(VolumeMessage.numbers))

@@ -47,7 +47,8 @@ struct VolumeRequests {
         case .prepare(let volume): try prepare(try operated(volume))
         case .adopt(let volume, let time): try adopt(try operated(volume), time)
         case .drop(let volume): try drop(volume)
-        case .done, .more, .blocks, .renewed, .refused: throw VolumeMessage.unexpected
+        case .log(let volume): try HeldLog.receive(volume, over: link, paths)
+        case .bytes, .done, .more, .blocks, .renewed, .refused: throw VolumeMessage.unexpected
         }
         return .done
     }
@@ -102,7 +103,7 @@ struct VolumeRequests {
                     try link.receive(atMost: SnapshotIndex.blockBytes)
                 }
             }
-            try records.write(record)
+            try copy.publish(record)
         }
         // From the time when the service had other volumes.
         for older in records.copies(of: record.volumes) where older.volumes != record.volumes {

@@ -235,7 +235,7 @@ final class SnapshotScan {
         min(UInt64(clamping: time.tv_sec), 1 << 33) * 1_000_000_000 + UInt64(time.tv_nsec)
     }
 
-    private static func names(in folder: Int32) throws -> [[UInt8]] {
+    static func names(in folder: Int32) throws -> [[UInt8]] {
         guard let stream = fdopendir(dup(folder)) else {
             throw Complaint(
                 "a folder of the volume can't be read: \(errorText(errno))", fix: "check its disk")

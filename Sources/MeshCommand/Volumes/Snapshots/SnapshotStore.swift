@@ -17,6 +17,8 @@ final class SnapshotStore {
         /// A copy that is becoming a volume, and is never updated again.
         case taken
         case backup
+        /// See `HeldLog`.
+        case log
     }
 
     let folder: String

@@ -13,7 +13,7 @@ final class SnapshotWorker {
         case same, changed, late
     }
 
-    private let stream: FrameStream
+    let stream: FrameStream
     private var process: pid_t = 0
 
     static func program(_ name: String = "mesh") throws(Complaint) -> String {
@@ -24,17 +24,24 @@ final class SnapshotWorker {
     }
 
     /// - Parameter volumes: their folders.
-    init(into store: SnapshotStore, of volumes: [String]) throws {
+    convenience init(into store: SnapshotStore, of volumes: [String]) throws {
+        try self.init(["scan", store.folder] + volumes, holding: store.lock)
+    }
+
+    /// - Parameter lock: stays locked while the worker lives, even if this process is killed.
+    init(_ task: [String], holding lock: Int32? = nil) throws {
         let words =
             [try SnapshotWorker.program("mesh-launch"), "--inside-ids", try SnapshotWorker.program()]
-            + [SnapshotWorker.verb, "scan", store.folder] + volumes
+            + [SnapshotWorker.verb] + task
         let (own, other) = try FrameStream.pair()
         defer { close(other.descriptor) }
         stream = own
-        // The store stays locked while the worker lives, even if this process is killed.
         let start = ProgramStart(
             words,
-            descriptors: [.copy(other.descriptor, to: STDIN_FILENO), .copy(store.lock, to: STDOUT_FILENO)])
+            descriptors: [
+                .copy(other.descriptor, to: STDIN_FILENO),
+                lock.map { .copy($0, to: STDOUT_FILENO) } ?? .null(STDOUT_FILENO),
+            ])
         guard let started = start.run() else {
             throw Complaint("\(words[0]) can't be started: \(errorText(errno))", fix: "check its permissions")
         }
@@ -73,6 +80,7 @@ final class SnapshotWorker {
             if words.count > 2, words[0] == "scan" {
                 serve(SnapshotScan(into: words[1], of: Array(words[2...])))
             }
+            if words.first == "log" { try LiveCluster.serve(Array(words[1...])) }
             exit(0)
         } catch {
             StandardError.write(Complaint(error).what + "\n")
