@@ -35,7 +35,7 @@ struct ImageDocument {
         }
     }
 
-    private static func blob(_ digest: String, in layout: String) -> String {
+    static func blob(_ digest: String, in layout: String) -> String {
         "\(layout)/blobs/sha256/\(digest.dropFirst("sha256:".count))"
     }
 

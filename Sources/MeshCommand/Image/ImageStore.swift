@@ -95,7 +95,9 @@ struct ImageStore {
             throw Complaint(
                 "images need umoci, which isn't installed", fix: "as root: apt install skopeo umoci")
         }
-        if run.complaints.contains("o space left") { throw ImageTrouble.full(image.title) }
+        _ = try? InsideRun.run(["rm", "-rf", "--", draft])
+        let blobs = ImageDocument.blobs(in: layout).map { ImageDocument.blob($0, in: layout) }
+        if InsideRun.lacksRoom(for: blobs, at: paths.imagesFolder) { throw ImageTrouble.full(image.title) }
         throw Complaint(
             "\(image.title) can't be unpacked: \(ImageTrouble.lastWords(run.complaints))",
             fix: "pull it again, or look whether other images can be")

@@ -111,7 +111,7 @@ struct VolumeRestore: Verb {
         let (draft, whole) = ("\(home)/.\(volume.name).coming", "\(home)/.\(volume.name).whole")
         let run = try InsideRun.unpack(VolumeRestore.script, [file, draft, whole], into: home)
         guard run.hasSucceeded else {
-            if run.complaints.contains("o space left") { throw ImageTrouble.full(volume.title) }
+            if InsideRun.lacksRoom(for: [file], at: home) { throw ImageTrouble.full(volume.title) }
             throw Complaint(
                 "\(file) can't be restored: \(ImageTrouble.lastWords(run.complaints))",
                 fix: "name a file of mesh volume backup")
