@@ -93,7 +93,9 @@ struct HeldLog {
 
     /// Passes over a batch that answers another position than the present one.
     func append(_ batch: LogBatch) throws {
-        guard var state, var record, batch.start == state.end, !batch.pages.isEmpty else { return }
+        guard var state, var record, batch.start.identity == state.end.identity,
+            batch.start.page == state.end.page, !batch.pages.isEmpty
+        else { return }
         var written: [Int: CopiedFile] = [:]
         for (number, page) in batch.pages.enumerated() {
             let last = state.end.page
