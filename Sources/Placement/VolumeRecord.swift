@@ -11,6 +11,12 @@ package struct VolumeRecord: Hashable, Sendable {
         package var trialTime: UInt64 = 0
         /// When this host found backups that another volume of the name has left. The schedule counts from then.
         package var foundTime: UInt64 = 0
+        /// When the service was last started on a restored one, and passed its checks.
+        package var startTime: UInt64 = 0
+        /// A hash of the place and the key that all this is about.
+        package var place = ""
+        /// Whether the trouble came after the backup was made. Another backup wouldn't help then.
+        package var isMade = false
         /// Why the last one failed; empty where it didn't.
         package var trouble = ""
 
@@ -42,7 +48,8 @@ package struct VolumeRecord: Hashable, Sendable {
             .unsigned(bytes),
             .array(workloads.map { .text($0) }), .text(trouble),
             .unsigned(backups.time), .unsigned(backups.trialTime), .text(backups.trouble),
-            .unsigned(backups.foundTime),
+            .unsigned(backups.foundTime), .null, .null, .null,
+            .array([.unsigned(backups.startTime), .text(backups.place), .bool(backups.isMade)]),
         ])
     }
 
@@ -61,6 +68,11 @@ package struct VolumeRecord: Hashable, Sendable {
         else { return }
         (backups.time, backups.trialTime, backups.trouble) = (made, tried, failure)
         backups.foundTime = found
+        if parts.count >= 15, case .array(let more) = parts[14], more.count >= 3,
+            case .unsigned(let started) = more[0], started < 1 << 40, case .text(let place) = more[1]
+        {
+            (backups.startTime, backups.place, backups.isMade) = (started, place, more[2] == .bool(true))
+        }
     }
 
     package static func texts(_ item: CBOR) throws(CBORError) -> [String] {

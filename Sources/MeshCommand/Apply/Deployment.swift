@@ -61,10 +61,11 @@ struct Deployment {
             }
             if isTrial { shared = sharing.subjects } else { try sharing.carryOut() }
         }
-        for workload in Need.sorted(workloads, by: \.wish) {
+        for var workload in Need.sorted(workloads, by: \.wish) {
             let name = workload.wish.workload
             let scope: OrderScope = operated.contains(name) ? .domain : .host
             let standing = try hosts[scope]?.order(of: name)?.wish ?? hosts[.host]?.order(of: name)?.wish
+            try BackupKey.settle(&workload.wish, after: standing, isTrial: isTrial, place.paths)
             let parts = AppliedPlaces.parts(of: workload, after: standing, in: scope, place.paths)
             for part in parts {
                 let former =

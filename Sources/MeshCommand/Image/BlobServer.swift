@@ -44,13 +44,13 @@ enum BlobServer {
     }
 
     /// - Returns: -1 with errno where the port can't be had.
-    static func listen(on port: UInt16) -> Int32 {
+    static func listen(on port: UInt16, address host: in_addr_t = INADDR_ANY) -> Int32 {
         let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
         var on: Int32 = 1
         setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, socklen_t(MemoryLayout<Int32>.size))
         var address = sockaddr_in()
         address.sin_family = sa_family_t(AF_INET)
-        address.sin_port = port.bigEndian
+        (address.sin_port, address.sin_addr.s_addr) = (port.bigEndian, host.bigEndian)
         let isOpen = withUnsafePointer(to: &address) {
             $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
                 bind(listener, $0, socklen_t(MemoryLayout<sockaddr_in>.size)) == 0

@@ -14,7 +14,7 @@ enum VolumeChecks {
                 ? VolumeRecords(paths: paths).record(of: volume)
                 : sheets.first { $0.host == group.home }?.details.record(of: volume)
             return (group.copies > 1 ? [copies(group, sheets, record?.trouble ?? "")] : [])
-                + (group.backupOwner == nil ? [] : [backups(group, record?.backups ?? .init())])
+                + (group.backupOwner == nil ? [] : [backups(group, record?.backups ?? .init(), paths)])
         }
     }
 
@@ -28,12 +28,22 @@ enum VolumeChecks {
             "copies", text, fix: trouble.isEmpty ? "they need further hosts that may run it" : trouble)
     }
 
-    private static func backups(_ group: VolumeGroup, _ state: VolumeRecord.Backups) -> Finding {
+    private static func backups(_ group: VolumeGroup, _ noted: VolumeRecord.Backups, _ paths: MeshPaths)
+        -> Finding
+    {
+        let settings = group.backupOwner?.place.data.backup ?? BackupSettings()
+        let state = noted.counting(for: settings)
         func ago(_ time: UInt64) -> String {
             time == 0 ? "never" : Amount.span(seconds: max(0, WallClock.now() - Int(time))) + " ago"
         }
-        let text = "\(group.title): made \(ago(state.time)), restored on trial \(ago(state.trialTime))"
+        let text =
+            "\(group.title): made \(ago(state.time)), restored on trial \(ago(state.trialTime))"
+            + (BackupTrial.all(of: group, paths).isEmpty
+                ? ", without a start" : ", started from it \(ago(state.startTime))")
         if !state.trouble.isEmpty { return .bad("backups", text, fix: state.trouble) }
+        if settings.host == group.home {
+            return .note("backups", text, fix: "they lie on its own home, \(group.home): name another place")
+        }
         return state.time == 0
             ? .note("backups", text, fix: "the first one is on its way") : .ok("backups", text)
     }

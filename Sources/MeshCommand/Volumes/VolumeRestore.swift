@@ -24,7 +24,7 @@ struct VolumeRestore: Verb {
 
     @Argument(help: "NAMESPACE/NAME.") var volume: String
     @Argument(
-        help: "The tar file; with --backup the repository, if not that of the service's file.",
+        help: "The tar file; with --backup the place, if not that of the service's file.",
         completion: .file())
     var file: String?
     @Flag(help: "Restore all volumes of the newest backup of backup:. Those that lie here are kept aside.")
@@ -66,7 +66,10 @@ struct VolumeRestore: Verb {
         try volume.refuseRunning(options.place)
         if backup {
             let (volumes, age) = try BackupRestore.restore(volume, from: file, options.place)
-            return answer(volumes, "is as it was backed up \(Amount.span(seconds: age)) ago")
+            var answer = answer(volumes, "is as it was backed up \(Amount.span(seconds: age)) ago")
+            let next = try BackupRestore.resume(volume, paths)
+            if !next.isEmpty { answer.warning += Table.visible("mesh: \(next)") + "\n" }
+            return answer
         }
         guard let file else { return try useCopy(volume, paths) }
         guard FileStatus(file) != nil else {

@@ -25,7 +25,7 @@ struct RunningCheck {
         let null = open("/dev/null", O_RDONLY | O_CLOEXEC)
         let file = mesh_memory_file("order")
         defer { for descriptor in [null, file, ends[1]] where descriptor >= 0 { close(descriptor) } }
-        let order = RunningCheck.order(check).encoded()
+        let order = check.order.encoded()
         guard null >= 0, file >= 0, mesh_pipe(&ends) == 0, write(file, order, order.count) == order.count
         else {
             let failure = RunnerFailure("can't ask its launch", code: errno)
@@ -38,19 +38,6 @@ struct RunningCheck {
         _ = fcntl(ends[1], F_SETFL, 0)
         let request = ProgramRequest.begin.encoded()
         mesh_send(connection, request, request.count, [file, null, ends[1], ends[1]], 4)
-    }
-
-    private static func order(_ check: HealthCheck) -> ProgramOrder {
-        switch check.test {
-        case .command(let words):
-            var order = ProgramOrder(words: words.map { Array($0.utf8) })
-            order.program = check.program
-            return order
-        case .probe(let probe):
-            var order = ProgramOrder(words: [Array("check".utf8)])
-            order.probe = probe
-            return order
-        }
     }
 
     /// False once nothing more comes.

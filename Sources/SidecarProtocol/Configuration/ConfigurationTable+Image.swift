@@ -170,11 +170,13 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in try DataSettings.copies(text) }),
         ConfigurationKey(
             name: "backup", form: .pairs, change: .ofKeeping, flag: nil,
-            example: "{to: /mnt/backups, password: long-and-secret}",
+            example: "{to: /mnt/backups, keep: 14}",
             explanation: """
-                Encrypted backups of its named volumes by restic, `to` a folder or a repository such as `s3:…`. `at` is a time as \
-                `schedule` has it, daily without it; `keep` the number of backups that stay, 7 without it; `before` a shell's \
-                command that runs in the workload first. Keys that begin with `AWS_` or `B2_` are variables for restic.
+                Encrypted backups of its named volumes by restic, `to` a folder, `host:NAME` or a repository such as `s3:…`. `at` is a \
+                time as `schedule` has it, daily without it; `keep` the number of backups that stay, 7 without it; `before` a \
+                shell's command that runs in the workload first; `password` a key of your own, in place of one that `mesh apply` \
+                makes and prints. `trial: files` keeps the weekly trial from starting the service. Keys that begin with `AWS_` \
+                or `B2_` are variables for restic.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
                 try BackupSettings.read(text, into: &configuration.place.data.backup)

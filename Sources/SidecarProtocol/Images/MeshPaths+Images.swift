@@ -9,6 +9,8 @@
 //   STATE/volumes/NAMESPACE/NAME
 //                /.snapshots          see `SnapshotStore`
 //                /.records            a `VolumeRecord` for each volume and copy
+//                /.keys               see `BackupKey`
+//                /.backups            see `HeldRepository`
 
 import Primitives
 
@@ -42,6 +44,8 @@ extension MeshPaths {
     /// On the volumes' own disk, under a name that no namespace has.
     package var snapshotsFolder: String { volumesFolder + "/.snapshots" }
     package var volumeRecordsFolder: String { volumesFolder + "/.records" }
+    package var backupKeysFolder: String { volumesFolder + "/.keys" }
+    package var backupsFolder: String { volumesFolder + "/.backups" }
 
     package func volumeFolder(_ name: String, of namespace: String) -> String {
         "\(volumesFolder)/\(namespace)/\(name)"

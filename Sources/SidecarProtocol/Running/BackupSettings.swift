@@ -3,9 +3,14 @@
 import Primitives
 
 package struct BackupSettings: Hashable, Sendable {
-    /// A folder, or a repository as restic names it.
+    /// A folder, `host:NAME`, or a repository as restic names it.
     package var repository = ""
+    /// Empty where mesh keeps the key.
     package var password = ""
+    /// A hash of the key that mesh keeps. `mesh` sets it, never a file.
+    package var keyID = ""
+    /// Whether the weekly trial starts the service on the restored files.
+    package var startsOnTrial = true
     /// Daily where it isn't set.
     package var schedule = Schedule()
     /// How many backups stay.
@@ -17,9 +22,12 @@ package struct BackupSettings: Hashable, Sendable {
 
     package init() {}
 
-    private static let fix = "write {to: /mnt/backups/shop, password: …, at: \"0 3 * * *\", keep: 7}"
+    /// The host of the domain that keeps the backups, if any.
+    package var host: String? { repository.hasPrefix("host:") ? String(repository.dropFirst(5)) : nil }
 
-    /// One of the key's texts: `to=…`, `password=…`, `at=…`, `keep=…`, `before=…`, or a variable.
+    private static let fix = "write {to: /mnt/backups/shop, at: \"0 3 * * *\", keep: 7}"
+
+    /// One of the key's texts: `to=…`, `password=…`, `at=…`, `keep=…`, `before=…`, `trial=…`, or a variable.
     package static func read(_ text: String, into settings: inout BackupSettings?) throws(ConfigurationError)
     {
         let parts = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(
@@ -37,6 +45,11 @@ package struct BackupSettings: Hashable, Sendable {
         case "password": own.password = parts[1]
         case "at": try own.schedule.read("at=" + parts[1])
         case "before": own.before = parts[1]
+        case "trial":
+            guard ["service", "files"].contains(parts[1]) else {
+                throw ConfigurationError("trial \"\(parts[1])\" isn't known", fix: "write service or files")
+            }
+            own.startsOnTrial = parts[1] == "service"
         case "keep":
             guard let count = UInt64(parts[1]), count > 0 else {
                 throw ConfigurationError(
@@ -51,28 +64,23 @@ package struct BackupSettings: Hashable, Sendable {
 
     /// Repositories that restic reaches by starting another program are left out.
     package static func repository(_ text: String) throws(ConfigurationError) -> String {
-        guard ["/", "s3:", "b2:", "rest:"].contains(where: text.hasPrefix) else {
+        let isHost = text.hasPrefix("host:") && WorkloadName.isLabel(String(text.dropFirst(5)))
+        guard isHost || ["/", "s3:", "b2:", "rest:"].contains(where: text.hasPrefix) else {
             throw ConfigurationError(
                 "\"\(text)\" is no place for backups",
-                fix: "write a folder's whole path, or s3:…, b2:… or rest:… as restic does")
+                fix: "write a folder's whole path, host:NAME, or s3:…, b2:… or rest:… as restic does")
         }
         return text
     }
 
     var contradiction: ConfigurationError? {
-        if repository.isEmpty {
-            return ConfigurationError("backup doesn't say where to", fix: BackupSettings.fix)
-        }
-        guard password.isEmpty else { return nil }
-        return ConfigurationError(
-            "backup has no password",
-            fix: "write a long one, and keep it somewhere else, too: no backup can be read without it")
+        repository.isEmpty ? ConfigurationError("backup doesn't say where to", fix: BackupSettings.fix) : nil
     }
 
     private var pairs: [(name: String, text: String)] {
         let own = [
             ("to", repository), ("password", password), ("at", schedule.text), ("keep", "\(keep)"),
-            ("before", before),
+            ("before", before), ("trial", startsOnTrial ? "" : "files"),
         ]
         return own.filter { !$0.1.isEmpty } + variables.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }
@@ -80,7 +88,9 @@ package struct BackupSettings: Hashable, Sendable {
     /// As a config file has it.
     var value: ConfigurationValue { .fields(pairs.map { ($0.name, .text($0.text)) }) }
 
-    var item: CBOR { .array(pairs.map { .text("\($0.name)=\($0.text)") }) }
+    var item: CBOR {
+        .array(pairs.map { .text("\($0.name)=\($0.text)") } + (keyID.isEmpty ? [] : [.array([.text(keyID)])]))
+    }
 
     /// Keys of later versions are passed over.
     init?(_ item: CBOR) {
@@ -89,5 +99,11 @@ package struct BackupSettings: Hashable, Sendable {
         for case .text(let text) in texts { try? BackupSettings.read(text, into: &settings) }
         guard let settings else { return nil }
         self = settings
+        // It names files.
+        if case .array(let parts)? = texts.last, case .text(let id)? = parts.first, id.utf8.count <= 64,
+            id.allSatisfy(\.isHexDigit)
+        {
+            keyID = id
+        }
     }
 }

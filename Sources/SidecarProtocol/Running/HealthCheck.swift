@@ -27,6 +27,20 @@ package struct HealthCheck: Hashable, Sendable {
     package var restarts = true
 
     package init(test: Test) { self.test = test }
+
+    /// The order by which a launch runs it once.
+    package var order: ProgramOrder {
+        switch test {
+        case .command(let words):
+            var order = ProgramOrder(words: words.map { Array($0.utf8) })
+            order.program = program
+            return order
+        case .probe(let probe):
+            var order = ProgramOrder(words: [Array("check".utf8)])
+            order.probe = probe
+            return order
+        }
+    }
 }
 
 /// A question to a port of the workload's own, at whichever of its addresses somebody listens.

@@ -50,6 +50,13 @@ import Testing
             }
         ),
         (
+            "repository-request",
+            { bytes in
+                guard case .file(let name)? = RepositoryRequest(parsing: bytes)?.subject else { return }
+                precondition(!name.contains(".") && !name.hasPrefix("/"))
+            }
+        ),
+        (
             "volume-message",
             { bytes in
                 guard let message = try? VolumeMessage(canonical: bytes) else { return }
@@ -71,6 +78,10 @@ import Testing
         try Mutations.check("log-batch", of: Self.properties, from: [batch.encoded()])
         try Mutations.check(
             "postgres-control", of: Self.properties, from: [PostgresLogTests.control(checkpoint: 1)])
+        let request =
+            "GET /token/data/\(String(repeating: "a", count: 64)) HTTP/1.1\r\nRange: bytes=1-9\r\nContent-Length: 0"
+        #expect(RepositoryRequest(parsing: Array(request.utf8))?.range == 1...9)
+        try Mutations.check("repository-request", of: Self.properties, from: [Array(request.utf8)])
         try Mutations.check("volume-message", of: Self.properties, from: messages.map { $0.encoded() })
     }
 

@@ -1,6 +1,7 @@
 // `mesh volume restore --backup`: all volumes of the newest backup, from one moment. Volumes that lie here are kept aside.
 
 import Glibc
+import Placement
 import SidecarProtocol
 
 enum BackupRestore {
@@ -10,8 +11,13 @@ enum BackupRestore {
         volumes: [KeptVolume], age: Int
     ) {
         let paths = place.paths
-        let restic = try Restic(try settings(of: volume, repository, paths))
-        let backup = try restic.newest(of: volume.title)
+        let typed = getenv("RESTIC_PASSWORD").flatMap {
+            $0[0] == 0 ? nil : BackupKey(text: String(cString: $0))
+        }
+        let restic = try restic(of: volume, repository, typed, paths)
+        guard let backup = try restic.newest(of: volume.title) else {
+            throw Complaint("the repository has no backup of \(volume.title)", fix: "check the names of both")
+        }
         let volumes = backup.volumes.map { KeptVolume($0, in: paths) }.filter {
             $0.namespace == volume.namespace && (try? ConfigurationGrammar.volumeName($0.name)) != nil
         }
@@ -21,7 +27,7 @@ enum BackupRestore {
         }
         let store = try SnapshotStore(.backup, of: volumes.map(\.title), in: paths)
         defer { store.remove() }
-        let tree = try restic.restore(backup.id, into: store)
+        let tree = try restic.restore(backup, into: store)
         guard volumes.allSatisfy({ FileStatus("\(tree)/\($0.name)", followsLink: false)?.isLink == false })
         else {
             throw Complaint(
@@ -29,33 +35,55 @@ enum BackupRestore {
                 fix: "look at it with restic")
         }
         try DiskRoom.sync(store.folder)
+        // The next backups go on with it.
+        try typed?.keep(for: volumes.map(\.title), paths)
         for volume in volumes { try volume.take(from: tree, paths) }
         return (volumes, max(0, WallClock.now() - backup.seconds))
     }
 
-    private static func settings(of volume: KeptVolume, _ repository: String?, _ paths: MeshPaths) throws
-        -> BackupSettings
+    /// Starts the service here where its home was given up.
+    ///
+    /// - Returns: a line about it, or about the next step; empty where no service waits.
+    static func resume(_ volume: KeptVolume, _ paths: MeshPaths) throws -> String {
+        guard let hosts = DomainHosts.ofVolumes(paths), let own = VolumePeer.own(paths),
+            let group = try? hosts.group(withVolume: volume.title), !group.home.isEmpty,
+            try !HostDuty.isAlive(group.home, hosts)
+        else { return "" }
+        let all = try hosts.all().map(\.sheet)
+        guard !all.contains(where: { $0.host == group.home }), own.mayRun(group.workloads),
+            all.contains(where: { $0.host == own.host && $0.duty == .open && group.fits($0) }),
+            group.members.allSatisfy({ hosts.mayOperate($0.wish.workload) })
+        else {
+            return
+                "if \(group.home) is off, this starts \(group.title) from it: mesh drain \(group.home) --off"
+        }
+        try group.rehome(on: own.host, hosts)
+        return "\(group.title) begins with it on \(own.host)"
+    }
+
+    /// - Parameter typed: the key in place of the service's.
+    private static func restic(
+        of volume: KeptVolume, _ repository: String?, _ typed: BackupKey?, _ paths: MeshPaths
+    )
+        throws -> Restic
     {
-        guard let repository else {
-            let group = try VolumeGroup.known(paths).first { $0.volumes.contains(volume.title) }
-            guard let settings = group?.backupOwner?.place.data.backup else {
-                throw Complaint(
-                    "no service that is known here backs \(volume.title) up",
-                    fix:
-                        "name the place: RESTIC_PASSWORD=… mesh volume restore --backup \(volume.title) PLACE"
-                )
+        let group = try VolumeGroup.known(paths).first {
+            $0.volumes.contains(volume.title) && $0.backupOwner != nil
+        }
+        var settings = group?.backupOwner?.place.data.backup ?? BackupSettings()
+        if let repository {
+            settings.repository = try PolicyGrammar.stated { () throws(ConfigurationError) in
+                try BackupSettings.repository(repository)
             }
-            return settings
-        }
-        var settings = BackupSettings()
-        settings.repository = try PolicyGrammar.stated { () throws(ConfigurationError) in
-            try BackupSettings.repository(repository)
-        }
-        settings.password = getenv("RESTIC_PASSWORD").map { String(cString: $0) } ?? ""
-        guard !settings.password.isEmpty else {
+        } else if group == nil {
             throw Complaint(
-                "the backups' password is missing", fix: "set the variable RESTIC_PASSWORD", exitCode: 64)
+                "no service that is known here backs \(volume.title) up",
+                fix: "name the place: RESTIC_PASSWORD=… mesh volume restore --backup \(volume.title) PLACE")
         }
-        return settings
+        guard let key = try typed ?? group.map({ try BackupKey.needed(for: $0, paths) }) else {
+            throw Complaint(
+                "the backups' key is missing", fix: "set the variable RESTIC_PASSWORD", exitCode: 64)
+        }
+        return try Restic(settings, key: key, for: volume.title, paths)
     }
 }

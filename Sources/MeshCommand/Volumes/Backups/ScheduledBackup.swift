@@ -1,5 +1,5 @@
 // `backup:`: a service's volumes go into a repository of restic, from one snapshot. Once a week the newest backup is restored
-// beside them, to prove that it can be.
+// beside them, and the service is started on it (`BackupTrial`).
 
 import Glibc
 import Placement
@@ -11,7 +11,7 @@ struct ScheduledBackup {
 
     private let group: VolumeGroup
     private let owner: Wish
-    let settings: BackupSettings
+    private let settings: BackupSettings
     /// Those that lie here.
     let volumes: [String]
     private let paths: MeshPaths
@@ -26,7 +26,18 @@ struct ScheduledBackup {
     }
 
     private var state: VolumeRecord.Backups {
-        VolumeRecords(paths: paths).record(of: volumes[0])?.backups ?? .init()
+        (VolumeRecords(paths: paths).record(of: volumes[0])?.backups ?? .init()).counting(for: settings)
+    }
+
+    /// Of its job. Another name is tried at once: after a change of the settings, or once the key or the target has come.
+    var name: String {
+        var hasher = Hasher()
+        hasher.combine(settings)
+        hasher.combine(BackupKey.held(settings, of: volumes[0], paths) != nil)
+        if let host = settings.host, let hosts = DomainHosts.ofVolumes(paths) {
+            hasher.combine(try? HostDuty.isAlive(host, hosts))
+        }
+        return "the backup of \(group.title) (\(UInt16(truncatingIfNeeded: hasher.finalize())))"
     }
 
     /// The first one is due at once, so that a wrong place or password is seen early.
@@ -34,7 +45,7 @@ struct ScheduledBackup {
         var schedule = settings.schedule
         if !schedule.isSet { try? schedule.read("@daily") }
         let last = state
-        return last.time == 0 || !last.trouble.isEmpty
+        return last.time == 0 || !last.trouble.isEmpty && !last.isMade
             || schedule.isDue(
                 since: WallTime(seconds: Int64(max(last.time, last.foundTime))), at: KeyFiles.now()
             ) { _, moment in
@@ -50,38 +61,59 @@ struct ScheduledBackup {
     func run(isForced: Bool) throws {
         let store = try SnapshotStore(.backup, of: volumes, in: paths)
         guard isForced || isDue else { return }
+        store.remove()
+        defer { store.remove() }
+        var isMade = false
         do {
-            try backUp(by: store, isForced: isForced)
+            let restic = try Restic(
+                settings, key: try BackupKey.needed(for: group, paths), for: volumes[0], paths)
+            isMade = try backUp(restic, by: store, isForced: isForced)
+            if isMade {
+                // Older backups stay while the newest one fails its trial.
+                try tryIfDue(restic, in: store)
+                try restic.forgetOlder(volumes)
+            }
             try note { $0.trouble = "" }
         } catch {
-            try? note { $0.trouble = String(Complaint(error).description.prefix(500)) }
+            try? note { ($0.trouble, $0.isMade) = (String(Complaint(error).description.prefix(500)), isMade) }
             throw error
         }
     }
 
-    private func backUp(by store: SnapshotStore, isForced: Bool) throws {
-        let restic = try Restic(settings)
-        store.remove()
-        defer { store.remove() }
+    /// - Returns: false where it has found backups, and made none.
+    private func backUp(_ restic: Restic, by store: SnapshotStore, isForced: Bool) throws -> Bool {
         try restic.open()
         // A service that was applied anew after a loss must not bury the backup that is about to be restored.
-        if !isForced, state.time == 0, let found = try? restic.newest(of: volumes[0]) {
-            return try note {
+        if !isForced, state.time == 0, let found = try restic.newest(of: volumes[0]) {
+            try note {
                 ($0.time, $0.foundTime) = (UInt64(max(1, found.seconds)), UInt64(WallClock.now()))
             }
+            return false
         }
+        // A database that is still setting itself up wouldn't start from it.
+        if !isForced, state.time == 0 { BackupTrial.awaitOriginals(of: group, paths) }
         try runBefore()
         guard let snapshot = try Snapshot(of: volumes, in: store, tries: 10, paths) else {
             throw Snapshot.tooBusy
         }
         try restic.backUp(volumes, in: try SnapshotUnpacking.unpack(store.folder))
         try note { $0.time = UInt64(clamping: snapshot.time.seconds) }
-        if WallClock.now() - Int(state.trialTime) >= ScheduledBackup.trialSeconds {
-            // In the snapshot's place, which has shown that there is room.
-            _ = try restic.restore(try restic.newest(of: volumes[0]).id, into: store)
-            try note { $0.trialTime = UInt64(WallClock.now()) }
+        return true
+    }
+
+    /// In the snapshot's place, which has shown that there is room.
+    private func tryIfDue(_ restic: Restic, in store: SnapshotStore) throws {
+        let trials = BackupTrial.all(of: group, paths)
+        let last = trials.isEmpty ? state.trialTime : state.startTime
+        // An hour early, or a daily backup would put it off by a day.
+        guard WallClock.now() + 3_600 - Int(last) >= ScheduledBackup.trialSeconds else { return }
+        guard let backup = try restic.newest(of: volumes[0]) else {
+            throw Complaint("the repository doesn't list the new backup", fix: "look at it with restic")
         }
-        try restic.forgetOlder(volumes)
+        let tree = try restic.restore(backup, into: store)
+        try note { $0.trialTime = UInt64(WallClock.now()) }
+        for trial in trials { try trial.run(on: tree) }
+        if !trials.isEmpty { try note { $0.startTime = UInt64(WallClock.now()) } }
     }
 
     private func runBefore() throws {
@@ -101,7 +133,21 @@ struct ScheduledBackup {
     }
 
     private func note(_ change: (inout VolumeRecord.Backups) -> Void) throws {
-        for volume in volumes { try VolumeRecords(paths: paths).update(volume) { change(&$0.backups) } }
+        for volume in volumes {
+            try VolumeRecords(paths: paths).update(volume) {
+                $0.backups = $0.backups.counting(for: settings)
+                change(&$0.backups)
+            }
+        }
+    }
+}
+
+extension VolumeRecord.Backups {
+    /// Backups in another place, or under another key, don't count.
+    func counting(for settings: BackupSettings) -> VolumeRecord.Backups {
+        var fresh = VolumeRecord.Backups()
+        fresh.place = SnapshotStore.key(of: [settings.repository, BackupKey.id(of: settings)])
+        return place == fresh.place ? self : fresh
     }
 }
 

@@ -125,10 +125,10 @@ final class VolumeAgent {
         let own = ImageHost.ownName(paths)
         for group in known where group.home.isEmpty || group.home == own {
             guard let backup = ScheduledBackup(group, paths), backup.isDue else { continue }
-            // Changed settings are tried at once.
-            let name =
-                "the backup of \(group.title) (\(UInt16(truncatingIfNeeded: backup.settings.hashValue)))"
-            start(name, retry: VolumeAgent.backupRetryMilliseconds) { try backup.run(isForced: false) }
+            start(backup.name, retry: VolumeAgent.backupRetryMilliseconds) { try backup.run(isForced: false) }
+        }
+        for group in known where socket != nil && BackupKey.isMissing(for: group, paths) {
+            start("the key of \(group.title)") { try BackupKey.needed(for: group, paths) }
         }
         guard let hosts = try DomainHosts.ofVolumes(paths)?.all(), let own else { return }
         if socket == nil, hosts.count > 1 { socket = try VolumeSocket(listeningAs: own, paths) }

@@ -16,6 +16,10 @@ enum VolumeMessage: Equatable {
     case drop(volume: String)
     /// A home begins to send PostgreSQL's log: each `LogPosition` in `bytes` is answered by a `LogBatch`.
     case log(volume: String)
+    /// Asks for the key of a service's backups, which comes as `bytes`.
+    case key(volume: String)
+    /// Opens a `HeldRepository`. After `done`, the head and body of each request follow, and `bytes` answers them.
+    case repository(volume: String, keyID: String)
 
     case done
     case more
@@ -40,6 +44,8 @@ enum VolumeMessage: Equatable {
             case .drop(let volume): [.unsigned(5), .text(volume)]
             case .log(let volume): [.unsigned(60), .text(volume)]
             case .bytes(let bytes): [.unsigned(61), .bytes(bytes)]
+            case .key(let volume): [.unsigned(62), .text(volume)]
+            case .repository(let volume, let id): [.unsigned(63), .text(volume), .text(id)]
             case .done: [.unsigned(20)]
             case .more: [.unsigned(21)]
             case .blocks(let files): [.unsigned(22), .array(files.map { .array($0.map { .unsigned($0) }) })]
@@ -65,6 +71,9 @@ enum VolumeMessage: Equatable {
         case (.unsigned(5), .text(let volume), _, _): self = .drop(volume: volume)
         case (.unsigned(60), .text(let volume), _, _): self = .log(volume: volume)
         case (.unsigned(61), .bytes(let bytes), _, _): self = .bytes(bytes)
+        case (.unsigned(62), .text(let volume), _, _): self = .key(volume: volume)
+        case (.unsigned(63), .text(let volume), .text(let id), _):
+            self = .repository(volume: volume, keyID: id)
         case (.unsigned(20), _, _, _): self = .done
         case (.unsigned(21), _, _, _): self = .more
         case (.unsigned(22), .array(let files), _, _): self = .blocks(try files.map(VolumeMessage.numbers))

@@ -48,6 +48,9 @@ struct VolumeRequests {
         case .adopt(let volume, let time): try adopt(try operated(volume), time)
         case .drop(let volume): try drop(volume)
         case .log(let volume): try HeldLog.receive(volume, over: link, paths)
+        case .key(let volume):
+            return try BackupKey.answer(to: link.peer, for: try hosts.group(withVolume: volume), paths)
+        case .repository(let volume, let id): try HeldRepository.serve(volume, keyID: id, over: link, hosts)
         case .bytes, .done, .more, .blocks, .renewed, .refused: throw VolumeMessage.unexpected
         }
         return .done

@@ -42,7 +42,8 @@ struct FrameStream {
         return try bytes(count)
     }
 
-    private func bytes(_ count: Int) throws -> [UInt8] {
+    /// So many bytes, without a frame.
+    func bytes(_ count: Int) throws -> [UInt8] {
         try [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
             let start = buffer.baseAddress
             try transfer(count) { recv(descriptor, start! + $0, count - $0, 0) }

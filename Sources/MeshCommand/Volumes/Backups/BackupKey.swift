@@ -1,0 +1,132 @@
+// The key of backups whose file names no password.
+//
+// Theory of operation
+//
+//   `mesh apply` makes it, prints it, and keeps it in a file. The order carries only its id, a hash. Each host that may run
+//   the service fetches the key from one that has it, over a `VolumeLink`, whose certificates say who may.
+
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct BackupKey {
+    let text: String
+
+    var id: String { BLAKE2b.hash(Array("mesh backup key \(text)".utf8)).prefix(12).hex }
+
+    static func id(of settings: BackupSettings) -> String {
+        settings.password.isEmpty ? settings.keyID : BackupKey(text: settings.password).id
+    }
+
+    // MARK: This host's files
+
+    private static func folder(_ volume: String, _ paths: MeshPaths) -> String {
+        "\(paths.backupKeysFolder)/\(KeptVolume(volume, in: paths).namespace)"
+    }
+
+    private static func read(_ file: String) -> BackupKey? {
+        (try? FileContent.read(file, atMost: 4_096)).map {
+            BackupKey(text: String(decoding: $0, as: UTF8.self))
+        }
+    }
+
+    /// The key of these settings, where this host has it.
+    static func held(_ settings: BackupSettings, of volume: String, _ paths: MeshPaths) -> BackupKey? {
+        guard settings.password.isEmpty else { return BackupKey(text: settings.password) }
+        return read("\(folder(volume, paths))/\(settings.keyID)").flatMap {
+            $0.id == settings.keyID ? $0 : nil
+        }
+    }
+
+    /// Keeps it under its id, and as the last key of each volume, which a later `mesh apply` goes on with.
+    func keep(for volumes: [String], _ paths: MeshPaths) throws {
+        guard let first = volumes.first else { return }
+        let folder = BackupKey.folder(first, paths)
+        try PrivateFolder.make(folder, in: paths)
+        let lock = try CopiedFile(folder, O_RDONLY)
+        flock(lock.descriptor, LOCK_EX)
+        for name in volumes.map({ "of-" + KeptVolume($0, in: paths).name }) + [id] {
+            try KeyFiles.replace("\(folder)/\(name)", Array(text.utf8))
+        }
+        guard fsync(lock.descriptor) == 0 else { throw DiskRoom.failure(folder) }
+    }
+
+    // MARK: Applying
+
+    /// Gives a spec the id of its key: the former one, or a new one that is printed.
+    ///
+    /// - Parameter isTrial: nothing is made or written.
+    static func settle(_ wish: inout Wish, after former: Wish?, isTrial: Bool, _ paths: MeshPaths) throws {
+        guard wish.place.data.backup?.password == "", !wish.volumes.isEmpty else { return }
+        let before = former?.place.data.backup
+        if let id = before?.keyID, !id.isEmpty {
+            wish.place.data.backup?.keyID = id
+            return
+        }
+        let last = wish.volumes.lazy.compactMap {
+            read("\(folder($0, paths))/of-\(KeptVolume($0, in: paths).name)")
+        }
+        let known = before.flatMap { $0.password.isEmpty ? nil : BackupKey(text: $0.password) } ?? last.first
+        let key = try known ?? random()
+        wish.place.data.backup?.keyID = key.id
+        guard !isTrial else { return }
+        try key.keep(for: wish.volumes, paths)
+        guard known == nil else { return }
+        StandardError.write(
+            "mesh: the backups of \(wish.workload) have a new key, which is shown only now. Keep it away from these hosts: no"
+                + " backup can be read without it.\n  RESTIC_PASSWORD=\(key.text)\n")
+    }
+
+    private static func random() throws -> BackupKey {
+        let bytes = try KeyFiles.random().withUnsafeBytes { Array($0) }
+        return BackupKey(text: (0..<5).map { bytes[$0 * 4..<$0 * 4 + 4].hex }.joined(separator: "-"))
+    }
+
+    // MARK: Other hosts
+
+    /// Whether this host may run the service, and lacks its key.
+    static func isMissing(for group: VolumeGroup, _ paths: MeshPaths) -> Bool {
+        guard let settings = group.backupOwner?.place.data.backup, !settings.keyID.isEmpty else {
+            return false
+        }
+        return held(settings, of: group.volumes[0], paths) == nil
+            && VolumePeer.own(paths)?.mayRun(group.workloads) == true
+    }
+
+    /// This host's, or else another host's.
+    @discardableResult
+    static func needed(for group: VolumeGroup, _ paths: MeshPaths) throws -> BackupKey {
+        let settings = group.backupOwner?.place.data.backup ?? BackupSettings()
+        if let key = held(settings, of: group.volumes[0], paths) { return key }
+        let others = try DomainHosts.ofVolumes(paths)?.all().filter(\.isAlive).map(\.sheet).filter {
+            $0.details.copiesVolumes && $0.host != ImageHost.ownName(paths)
+        }
+        for host in (others ?? []).map(\.host).shuffled() {
+            guard
+                case .bytes(let bytes)? = try? VolumeLink(to: host, paths).ask(.key(volume: group.volumes[0])),
+                case let key = BackupKey(text: String(decoding: bytes, as: UTF8.self)),
+                key.id == settings.keyID
+            else { continue }
+            try key.keep(for: group.volumes, paths)
+            return key
+        }
+        throw Complaint(
+            "this host lacks the key of \(group.title)'s backups, and no other host gives it out",
+            fix:
+                "name the key that mesh apply has printed: RESTIC_PASSWORD=… for a restore, password: in the file"
+        )
+    }
+
+    static func answer(to peer: VolumePeer, for group: VolumeGroup, _ paths: MeshPaths) throws
+        -> VolumeMessage
+    {
+        guard peer.mayRun(group.workloads), let settings = group.backupOwner?.place.data.backup,
+            let key = held(settings, of: group.volumes[0], paths)
+        else {
+            throw Complaint(
+                "it has no key of \(group.title) for \(peer.host)", fix: "see mesh invite --may-run")
+        }
+        return .bytes(Array(key.text.utf8))
+    }
+}
