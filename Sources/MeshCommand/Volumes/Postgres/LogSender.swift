@@ -47,9 +47,7 @@ struct LogSender {
             guard LogSender.isServer(server) else { return }
             let text = String("PostgreSQL's log doesn't reach \(error)".prefix(500))
             for volume in group.volumes where VolumeRecords(paths: paths).record(of: volume) != nil {
-                try? VolumeRecords(paths: paths).update(volume) {
-                    if $0.trouble.isEmpty { $0.trouble = text }
-                }
+                try? VolumeRecords(paths: paths).update(volume) { $0.trouble = text }
             }
             throw error
         }
