@@ -24,6 +24,10 @@ int mesh_set_attribute(const char *path, const char *name, const void *value, si
     return lsetxattr(path, name, value, size, 0);
 }
 
+int mesh_reserve(int file, off_t offset, off_t size) {
+    return size == 0 || fallocate(file, FALLOC_FL_KEEP_SIZE, offset, size) == 0 || errno == EOPNOTSUPP ? 0 : -1;
+}
+
 int mesh_sync_disk(int file) { return syncfs(file); }
 
 off_t mesh_next_data(int file, off_t offset, off_t size) {

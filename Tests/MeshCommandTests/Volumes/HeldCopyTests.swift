@@ -1,5 +1,6 @@
 import Foundation
 import Glibc
+import Placement
 import SeededInput
 import SidecarProtocol
 import Testing
@@ -117,6 +118,17 @@ struct HeldCopyTests {
         #expect(throws: Complaint.self) { try scene.send(isDamaged: true) }
         #expect(try scene.send() == 2)
         #expect(try scene.copied() == scene.original())
+    }
+
+    @Test("a first copy that nobody goes on with is removed after an hour, and a whole one never")
+    func abandoned() throws {
+        let scene = try CopyScene()
+        try scene.write("table", blocks: [1, 2])
+        #expect(throws: CopyScene.Cut.self) { try scene.send(cutAfter: 1) }
+        let (record, later) = (VolumeRecord(volumes: ["shop/data"], epoch: 0), WallClock.now() + 3_601)
+        #expect(HeldCopy.abandoned(besides: [], scene.paths).isEmpty)
+        #expect(HeldCopy.abandoned(besides: [record], scene.paths, at: later).isEmpty)
+        #expect(HeldCopy.abandoned(besides: [], scene.paths, at: later) == [scene.copy])
     }
 
     @Test("an update that is on the disk is finished after a crash")

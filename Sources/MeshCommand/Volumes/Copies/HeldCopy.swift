@@ -6,6 +6,7 @@
 //   Changed blocks of all other files go into a journal. Once everything is on the disk, the new index is put beside the old
 //   one as `next`; from then on the journal is replayed, after a crash too, and `next` takes the old index's place.
 
+import CLinuxShims
 import Glibc
 import Placement
 import Primitives
@@ -63,6 +64,13 @@ struct HeldCopy {
         }
         try DiskRoom.need(bytes, at: store.folder)
         try request(wanted.map { [$0.id] + $0.blocks.map { UInt64($0) } })
+        // The new files are worth keeping after a cut, but not on a disk that has filled up meanwhile.
+        defer {
+            if FileStatus(nextFile) == nil, (try? DiskRoom.need(1, at: store.folder)) == nil {
+                let whole = (try? SnapshotStore.index(indexFile)) ?? old
+                SnapshotStore.sweep(store.folder) { whole.nodes[$0]?.isFile == true }
+            }
+        }
         let journal = try CopiedFile(journalFile, O_WRONLY | O_CREAT | O_TRUNC)
         var end = 0
         for (id, blocks, isNew) in wanted {
@@ -78,6 +86,13 @@ struct HeldCopy {
                 }
                 try file.write(content, at: isNew ? block * SnapshotIndex.blockBytes : end)
                 if !isNew { end += content.count }
+            }
+        }
+        // The replay must not run out of room with half of the blocks in place.
+        for (id, blocks, isNew) in wanted where !isNew {
+            let file = try? CopiedFile(SnapshotStore.file(id, in: store.folder), O_WRONLY)
+            for block in blocks {
+                try file?.reserve(new.nodes[id]?.length(of: block) ?? 0, at: block * SnapshotIndex.blockBytes)
             }
         }
         try sync(wanted.filter(\.isNew).map(\.id), and: [journalFile, store.folder + "/files"])
@@ -179,6 +194,26 @@ struct HeldCopy {
         store.remove()
         try SnapshotStore(.taken, of: volumes, in: paths).remove()
     }
+
+    /// The folders of first copies and moves that broke off, and that nobody has gone on with for an hour.
+    static func abandoned(besides copies: [VolumeRecord], _ paths: MeshPaths, at now: Int = WallClock.now())
+        -> [String]
+    {
+        let known = copies.map { SnapshotStore.folder(.copy, of: $0.volumes, in: paths) }
+        return entries(of: paths.snapshotsFolder).filter { $0.hasPrefix("copy-") && !$0.hasSuffix(".lock") }
+            .map { "\(paths.snapshotsFolder)/\($0)" }
+            .filter { !known.contains($0) && FileStatus($0).map { $0.modified < now - 3_600 } == true }
+    }
+
+    /// Passes over one that a transfer is using.
+    static func remove(abandoned folders: [String]) {
+        for folder in folders {
+            let lock = open(folder + ".lock", O_RDWR | O_CLOEXEC)
+            guard lock >= 0 else { continue }
+            if flock(lock, LOCK_EX | LOCK_NB) == 0 { _ = try? InsideRun.run(["rm", "-rf", "--", folder]) }
+            close(lock)
+        }
+    }
 }
 
 /// A file of a snapshot, closed with its last use.
@@ -215,6 +250,11 @@ final class CopiedFile {
 
     func resize(_ size: Int) throws {
         guard ftruncate(descriptor, size) == 0 else { throw DiskRoom.failure(path) }
+    }
+
+    /// Takes the room for a later write, and changes neither content nor size.
+    func reserve(_ count: Int, at offset: Int) throws {
+        guard mesh_reserve(descriptor, offset, count) == 0 else { throw DiskRoom.failure(path) }
     }
 
     func write(_ bytes: [UInt8], at offset: Int) throws {

@@ -7,6 +7,7 @@
 //   certificates of these keys say for which names a host may have data, or decide about it.
 
 import Glibc
+import Placement
 import Primitives
 import SidecarProtocol
 
@@ -45,7 +46,7 @@ final class VolumeLink {
     static let workSeconds = 3_600
     static let silenceSeconds = 20
 
-    let stream: FrameStream
+    private(set) var stream: FrameStream
     private(set) var peer: VolumePeer!
     private var transport: NoiseTransport
     private var socket: VolumeSocket?
@@ -104,6 +105,11 @@ final class VolumeLink {
             other.operates += key.contents.names
         }
         peer = other
+        // A transfer from a lost home must not keep the copy locked when a takeover needs it.
+        stream.isPeerAlive = { [host = other.host] in
+            let known = try? DomainHosts.running(paths)?.all()
+            return known?.first { $0.sheet.host == host }?.isAlive ?? true
+        }
     }
 
     /// The certificates whose keys have signed this very body.

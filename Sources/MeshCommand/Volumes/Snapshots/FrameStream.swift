@@ -5,6 +5,8 @@ import Glibc
 
 struct FrameStream {
     let descriptor: Int32
+    /// Asked after each second without a byte. Three times false in a row ends the wait before the patience does.
+    var isPeerAlive: (() -> Bool)?
 
     static func pair() throws -> (FrameStream, FrameStream) {
         var ends: [Int32] = [-1, -1]
@@ -46,9 +48,26 @@ struct FrameStream {
     func bytes(_ count: Int) throws -> [UInt8] {
         try [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
             let start = buffer.baseAddress
-            try transfer(count) { recv(descriptor, start! + $0, count - $0, 0) }
+            try transfer(count) { awaitBytes() ? recv(descriptor, start! + $0, count - $0, 0) : -1 }
             filled = count
         }
+    }
+
+    /// False, with EAGAIN, once the peer is gone or the patience is over.
+    private func awaitBytes() -> Bool {
+        guard let isPeerAlive else { return true }
+        var polled = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
+        var (seconds, misses) = (0, 0)
+        while poll(&polled, 1, 1_000) == 0 {
+            var (patience, size) = (timeval(), socklen_t(MemoryLayout<timeval>.size))
+            getsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &patience, &size)
+            (seconds, misses) = (seconds + 1, isPeerAlive() ? 0 : misses + 1)
+            guard misses < 3, seconds < patience.tv_sec else {
+                errno = EAGAIN
+                return false
+            }
+        }
+        return true
     }
 
     private func transfer(_ count: Int, _ step: (_ offset: Int) -> Int) throws {
