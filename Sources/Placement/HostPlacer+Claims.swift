@@ -101,11 +101,14 @@ extension HostPlacer {
         }
         if slot.number >= wish.count { return "fewer instances are wanted" }
         if !wish.place.home.isEmpty, wish.place.home != sheet.host {
-            guard mayTakeAway(slot, wish, isChange: false, at: now) else { return nil }
+            guard facts.leased.contains(slot.workload) || mayTakeAway(slot, wish, isChange: false, at: now)
+            else { return nil }
             return "\(wish.place.home) is to run it"
         }
         // What is known from the disk alone ends nothing.
-        let others = otherHolders(of: slot).filter { !knowledge.absent.contains($0) }
+        let others = otherHolders(of: slot).filter {
+            !knowledge.absent.contains($0) && !isLeased(slot.workload, on: $0)
+        }
         if let winner = others.min(by: { precedes($0, $1, slot) }), precedes(winner, sheet.host, slot) {
             let since = doubledSince[slot] ?? now
             doubledSince[slot] = since

@@ -55,13 +55,19 @@ extension HostPlacer {
             let open = (0..<wish.count).map { Slot(name, $0) }.filter { slot in
                 // What must not run twice begins once all who had it have said that it has ended.
                 guard wish.place.home.isEmpty else {
-                    return sheet.claims[slot] == nil && knowledge.claimants[slot] == nil
+                    return sheet.claims[slot] == nil
+                        && (knowledge.claimants[slot] ?? []).allSatisfy { isLeased(name, on: $0) }
                 }
                 return holders(of: slot).allSatisfy { isLeaving(slot, $0) }
             }
             if !open.isEmpty { openSlots[name] = open }
         }
         knowledge.doubts = []
+    }
+
+    /// Whether another host's claim may be passed over, since its programs end with its lease.
+    func isLeased(_ name: WorkloadName, on host: String) -> Bool {
+        facts.leased.contains(name) && knowledge.hosts[host]?.sheet.details.leases.isEmpty == false
     }
 
     /// Whether the slot was served before, so that it has had what it needs: where that is away by now, too, it doesn't

@@ -43,6 +43,8 @@ package struct HostPlacer: Sendable {
         /// Workloads whose newest images aren't here yet.
         package var unprepared: Set<WorkloadName> = []
         package var setbacks: [Setback] = []
+        /// Workloads that a lease keeps from running twice.
+        package var leased: Set<WorkloadName> = []
 
         package init() {}
     }

@@ -16,6 +16,8 @@ extension HostSheet {
         package var volumeRecords: [VolumeRecord] = []
         /// Whether it can send and keep copies of volumes; hosts of earlier releases can't.
         package var copiesVolumes = false
+        /// Its part in the lease of each workload with `takeover`.
+        package var leases: [WorkloadName: LeaseStatus] = [:]
 
         package init() {}
 
@@ -34,10 +36,13 @@ extension HostSheet {
             static let operates: UInt64 = 82
             static let own: UInt64 = 84
             static let volumeRecords: UInt64 = 120
+            static let leases: UInt64 = 160
         }
 
         /// Passed over by hosts that don't know them.
-        static let keys: Set<UInt64> = [Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords]
+        static let keys: Set<UInt64> = [
+            Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords, Key.leases,
+        ]
 
         func write(into fields: inout CBORFields) {
             if !volumeTimes.isEmpty {
@@ -47,6 +52,10 @@ extension HostSheet {
                     })
             }
             if copiesVolumes { fields[Key.volumeRecords] = .array(volumeRecords.map(\.item)) }
+            if !leases.isEmpty {
+                fields[Key.leases] = .array(
+                    leases.sorted { $0.key < $1.key }.map { .array([Slot($0.key).item, $0.value.item]) })
+            }
             if !operates.isEmpty { fields[Key.operates] = .array(operates.map { .text($0) }) }
             if !own.isEmpty {
                 fields[Key.own] = .array(
@@ -64,6 +73,12 @@ extension HostSheet {
             copiesVolumes = fields[Key.volumeRecords] != nil
             for item in try Details.items(Key.volumeRecords, fields) {
                 volumeRecords.append(try VolumeRecord(item))
+            }
+            for item in try Details.items(Key.leases, fields) {
+                guard case .array(let parts) = item, parts.count >= 2 else {
+                    throw .unexpected(field: "leases")
+                }
+                leases[try Slot(parts[0]).workload] = try LeaseStatus(parts[1])
             }
             if fields[Key.operates] != nil { operates = try fields.texts(Key.operates, "operated names") }
             for item in try Details.items(Key.own, fields) {

@@ -23,6 +23,13 @@ package struct VolumeRecord: Hashable, Sendable {
         package init() {}
     }
 
+    /// How a volume came from a copy, after its former home was lost. Both times are in milliseconds.
+    package struct TakeoverNote: Hashable, Sendable {
+        package let source: String
+        package let time: UInt64
+        package let copyAge: UInt64
+    }
+
     /// As `NAMESPACE/NAME`. A copy has all volumes that share a service, from one moment.
     package var volumes: [String]
     /// Of the order by which the data was written. Data of a higher epoch is newer, whatever the clocks say.
@@ -37,18 +44,33 @@ package struct VolumeRecord: Hashable, Sendable {
     /// Why a volume lacks copies; empty where it has all.
     package var trouble = ""
     package var backups = Backups()
+    /// The clocks of a copy's source and of its holder when it was offered, in milliseconds since 1970; 0 where unknown.
+    package var sourceClock: UInt64 = 0
+    package var ownClock: UInt64 = 0
+    package var takeover: TakeoverNote?
 
     package init(volumes: [String], epoch: UInt64) { (self.volumes, self.epoch) = (volumes, epoch) }
 
     package var isCopy: Bool { !source.isEmpty }
 
+    /// The note for a volume that is made of this copy. Its age is true however far the two hosts' clocks are apart.
+    ///
+    /// - Parameter now: by the holder's clock, in milliseconds since 1970.
+    package func takeover(at now: UInt64) -> TakeoverNote {
+        TakeoverNote(
+            source: source, time: now, copyAge: max(now + sourceClock, time + ownClock) - time - ownClock)
+    }
+
     package var item: CBOR {
-        .array([
+        let note: CBOR? = takeover.map {
+            .array([.text($0.source), .unsigned($0.time), .unsigned($0.copyAge)])
+        }
+        return .array([
             .array(volumes.map { .text($0) }), .unsigned(epoch), .text(source), .unsigned(time),
             .unsigned(bytes),
             .array(workloads.map { .text($0) }), .text(trouble),
             .unsigned(backups.time), .unsigned(backups.trialTime), .text(backups.trouble),
-            .unsigned(backups.foundTime), .null, .null, .null,
+            .unsigned(backups.foundTime), .unsigned(sourceClock), .unsigned(ownClock), note ?? .null,
             .array([.unsigned(backups.startTime), .text(backups.place), .bool(backups.isMade)]),
         ])
     }
@@ -73,6 +95,19 @@ package struct VolumeRecord: Hashable, Sendable {
         {
             (backups.startTime, backups.place, backups.isMade) = (started, place, more[2] == .bool(true))
         }
+        if parts.count >= 14 { readTakeover(Array(parts[11...])) }
+    }
+
+    private mutating func readTakeover(_ parts: [CBOR]) {
+        if case .unsigned(let source) = parts[0], case .unsigned(let own) = parts[1],
+            max(source, own) < 1 << 50
+        {
+            (sourceClock, ownClock) = (source, own)
+        }
+        guard case .array(let note) = parts[2], note.count >= 3, case .text(let source) = note[0],
+            case .unsigned(let time) = note[1], case .unsigned(let age) = note[2], max(time, age) < 1 << 50
+        else { return }
+        takeover = TakeoverNote(source: source, time: time, copyAge: age)
     }
 
     package static func texts(_ item: CBOR) throws(CBORError) -> [String] {

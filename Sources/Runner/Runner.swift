@@ -59,6 +59,8 @@ final class Runner {
     var instances: InstanceSearch
     var volumeUses: VolumeUses
     private var volumeAgent = VolumeAgentProcess()
+    /// The last deadline that each launch with a lease was told.
+    var leaseDeadlines: [Slot: MonotonicTime] = [:]
     var reloads: [Slot: Reload] = [:]
     var fetches: [WorkloadName: ImageFetch] = [:]
     private var checks: [CheckName: (check: RunningCheck, tokens: [UInt64])] = [:]
@@ -140,7 +142,7 @@ final class Runner {
         let leanAt = isLean ? nil : now + .seconds(5)
         let times = [
             keeper.next, nextEnding, own.next, placing?.next, nextScheduled(at: now), scaling.next, idleUntil,
-            leanAt, volumeAgent.next(at: now),
+            leanAt, volumeAgent.next(at: now), placing?.leases.next,
         ]
         guard let next = times.compactMap({ $0 }).min() else { return -1 }
         let left = next - now
@@ -261,6 +263,7 @@ final class Runner {
                 wish.surroundings.append("PATH=\(own[..<(own.lastIndex(of: "/") ?? own.endIndex)])")
             }
             if entry.isExtra { try files.at(name.number).save(wish, isWanted: true, by: entry.placement) }
+            wish.environment += try beginLease(of: name)
             files.at(name.number).note(nil, of: name.workload)
             let others = keeper.instances(of: name.workload).filter { $0.slot != name }
             let process = try launch.at(name.number).start(
@@ -284,6 +287,7 @@ final class Runner {
 
     private func ended(_ name: Slot, _ process: pid_t) {
         for check in checks.keys where check.slot == name { endCheck(check) }
+        endLease(of: name, at: Runner.now())
         forgetEndings(of: process)
         endReload(name)
         instances.forget(process)

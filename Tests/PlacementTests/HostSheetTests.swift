@@ -22,6 +22,8 @@ struct HostSheetTests {
         sheet.details.volumeTimes = ["shop/data": 5]
         sheet.details.operates = ["shop/*"]
         sheet.details.own = [web]
+        sheet.details.leases[web] = LeaseStatus(LeaseRecord(LeaseOrigin(host: "a", time: 4)))
+        sheet.details.leases[web]?.lapsed = LeaseTerm(epoch: 2, holder: "b")
         sheet.refusals[web] = HostSheet.Refusal(version: 1, reason: "no room", kind: .failing)
         sheet.claims[Slot(web, 2)]?.isOnTrial = true
         sheet.setbacks = [

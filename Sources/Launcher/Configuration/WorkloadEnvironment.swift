@@ -15,6 +15,7 @@ package struct WorkloadEnvironment: Equatable, Sendable {
         unset("JOURNAL_STREAM")
         // Its runner has counted for mesh-launch alone.
         unset(MeshPaths.instanceNumberName)
+        unset(LeaseFile.variableName)
         keepProxiesOut()
     }
 

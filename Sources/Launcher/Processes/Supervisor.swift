@@ -66,6 +66,7 @@ final class Supervisor {
     private var tidyAt: UInt64?
     /// For a workload that `mesh apply` keeps, once it runs.
     private var runner: RunnerWatch?
+    private var lease = LeaseWatch()
     /// The program has the processors first.
     private static let tidyPause: UInt64 = 1_000_000_000
 
@@ -128,7 +129,8 @@ final class Supervisor {
     // MARK: Time
 
     private func timeout() -> Int32 {
-        let dues = isRunning ? [sidecar.next, group?.next, tidyAt, runner?.next, leaveBy] : [readyBy]
+        let dues =
+            isRunning ? [sidecar.next, group?.next, tidyAt, runner?.next, lease?.next, leaveBy] : [readyBy]
         guard let due = dues.compactMap({ $0 }).min() else { return -1 }
         let now = Clock.nanoseconds()
         return due <= now ? 0 : Int32(min((due - now) / 1_000_000 + 1, 60_000))
@@ -143,6 +145,7 @@ final class Supervisor {
                 fix: folder.logTail())
             return
         }
+        lease?.act(at: now)
         // Its own log is the place for what goes wrong meanwhile; the next try comes by itself.
         try? sidecar.act(at: now, launcher: launcher)
         if let due = tidyAt, now >= due { tidy() }
@@ -296,6 +299,9 @@ final class Supervisor {
         guard !isRunning, outcome == nil, sidecar.isReady,
             hasNetwork && workload != 0 || plan.configuration.isGateway
         else { return }
+        guard lease?.act(at: Clock.nanoseconds()) != false else {
+            return fail("this host doesn't hold the service's lease", fix: "see mesh ps")
+        }
         isRunning = true
         if plan.configuration.isGateway {
             ports.tellForward()

@@ -72,7 +72,8 @@ struct Apply: Verb {
             (invitation?.warning ?? "") + Apply.notes(applied)
             + deployment.notes.map { Table.visible($0) + "\n" }.joined()
             + (needs.notes + (applied.compose?.leftovers(in: paths) ?? [])
-            + HostLimits.notes(on: workloads.map(\.configuration))).map { Table.visible($0) + "\n" }
+            + HostLimits.notes(on: workloads.map(\.configuration))
+            + TakeoverReport.notes(on: workloads.map(\.wish), paths)).map { Table.visible($0) + "\n" }
             .joined() + answer.warning
             + (advice.map { "note: \($0)\n" } ?? "")
         if let invitation { answer.text += "\n" + invitation.text }

@@ -103,6 +103,11 @@ extension DomainHosts {
             reasons = "\(instance.slot) on \(instance.host) \(state)"
         case .refused: break
         case .done, .underWay:
+            if scope == .domain,
+                let waiting = try WaitingWork.withoutLease(self).first(where: { $0.workload == name })
+            {
+                return .failed("waits: \(waiting.reason)", fix: waiting.advice.joined(separator: "; "))
+            }
             guard let holdup, holdup.isStuck else { return nil }
             return .failed("waits \(try wording(of: holdup))", fix: fix)
         }

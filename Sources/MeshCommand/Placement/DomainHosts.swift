@@ -77,6 +77,7 @@ struct DomainHosts {
     func send(_ subject: PlacementOrder.Subject, fallback: PlacementOrder.Subject? = nil) throws(Complaint) {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: KeyFiles.exactNow(), subject: subject)
         let last = StoredOrders.order(order.key, scope, in: runner.paths)
+        order.subject = subject.continuingLease(of: last?.wish)
         // It follows the last one and that one's fallback, whatever the clocks of the hosts say.
         if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
         let host = ImageHost.ownName(runner.paths)
@@ -84,6 +85,7 @@ struct DomainHosts {
         _ = try ask(.place(try encoded(order)))
         guard let fallback else { return }
         var next = PlacementOrder(domain: order.domain, issuedAt: order.fallbackTime, subject: fallback)
+        next.subject = fallback.continuingLease(of: order.wish)
         next.origin = host.map { PlacementOrder.Origin(host: $0, after: order) }
         _ = try ask(.placeFormer(try encoded(next)))
     }

@@ -20,6 +20,7 @@ enum ExclusiveHome {
         let all = try hosts.all()
         wish.place.data.epoch =
             former?.place.data.epoch ?? VolumeGroup.highestEpoch(of: wish.volumes, all.map(\.sheet))
+        wish.place.data.leaseOrigin = former?.place.data.leaseOrigin
         let other = former == nil ? all.first { $0.sheet.details.own.contains(wish.workload) } : nil
         if let other {
             throw Complaint(

@@ -44,6 +44,11 @@ struct Drain: Verb {
 
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
     @Flag(help: "It is off, and stays so: what must never run twice may begin elsewhere.") var off = false
+    @Flag(
+        help:
+            "With --off: start from copies though most hosts don't answer, and this one may be the one that is cut off."
+    )
+    var yes = false
 
     @Option(
         name: .customLong("empty"),
@@ -138,7 +143,9 @@ struct Drain: Verb {
         let pairs = stride(from: 0, to: accepted.count, by: 2).map {
             (age: accepted[$0], workload: accepted[$0 + 1])
         }
-        let (begun, failures) = try LostHome(host, empty: empties, accepted: pairs, hosts).carryOut(hosts)
+        let lost = try LostHome(host, empty: empties, accepted: pairs, hosts)
+        if !yes { try lost.refuseMinority(of: try hosts.all(), host) }
+        let (begun, failures) = lost.carryOut(hosts)
         let exitCode: Int32 = failures.isEmpty ? 0 : 1
         if let sheet {
             try hosts.send(.host(host, duty: PlacementOrder.removedDuty, labels: sheet.labels))

@@ -90,6 +90,15 @@ struct LostHome {
         return (copy.host, "begins with older data, which \(copies.wording(of: copy)),")
     }
 
+    /// A host that hears few others is likely to be cut off itself, while the service still runs at its home.
+    func refuseMinority(of hosts: [DomainHosts.Host], _ host: String) throws(Complaint) {
+        let living = hosts.count(where: \.isAlive)
+        guard living * 2 < hosts.count, let move = moves.first(where: { $0.held != nil }) else { return }
+        throw Complaint(
+            "only \(living) of \(hosts.count) hosts answer, and \(move.group.title) may still run on \(host); nothing was changed",
+            fix: "make sure that \(host) is off, and add --yes")
+    }
+
     /// One that fails holds up no other.
     ///
     /// - Returns: a line for each workload that begins, and the complaints about all others.
@@ -101,7 +110,7 @@ struct LostHome {
                     let notice =
                         "\(move.group.title): the copy on \(move.home) is \(held.age) old, and later writes are missing"
                     StandardError.write(Table.visible("mesh: \(notice)") + "\n")
-                    try LostHome.adopt(held, by: move, hosts.runner.paths, tries: 4)
+                    try LostHome.adopt(held, of: move.group, on: move.home, hosts.runner.paths, tries: 4)
                 }
                 try move.group.rehome(on: move.home, hosts)
                 begun += move.group.workloads.map { "\($0) \(move.says) on \(move.home)" }
@@ -114,16 +123,18 @@ struct LostHome {
     }
 
     /// After a manager's removal the other host may take a moment to hear of the new roots and orders.
-    private static func adopt(_ held: VolumeRecord, by move: Move, _ paths: MeshPaths, tries: Int) throws {
+    static func adopt(
+        _ held: VolumeRecord, of group: VolumeGroup, on host: String, _ paths: MeshPaths, tries: Int
+    ) throws {
         do {
-            try Complaint.at(move.home) {
-                try VolumeLink(to: move.home, paths).ask(
-                    .adopt(volume: move.group.volumes[0], time: held.time))
+            try Complaint.at(host) {
+                try VolumeLink(to: host, paths).ask(
+                    .adopt(volume: group.volumes[0], time: held.time, isLoss: true))
             }
         } catch {
             guard tries > 1 else { throw error }
             sleep(1)
-            try adopt(held, by: move, paths, tries: tries - 1)
+            try adopt(held, of: group, on: host, paths, tries: tries - 1)
         }
     }
 

@@ -1,11 +1,15 @@
 // Why a placed workload is where it is, for `mesh why`: what each host says to it.
 
+import Placement
 import SidecarProtocol
 
 struct PlacedReasons {
     private let name: WorkloadName
     private let opinions: [DomainHosts.Opinion]
     private let waiting: [WaitingWork]
+    private var takeover: TakeoverReport?
+    /// How the last takeover went.
+    private var lastTakeover: String?
 
     /// Nil where the hosts of the domain have no such workload.
     init?(_ text: String, _ paths: MeshPaths) throws(Complaint) {
@@ -15,11 +19,18 @@ struct PlacedReasons {
         self.name = name
         opinions = try hosts.opinions(of: name)
         waiting = try WaitingWork.all(hosts, of: name)
+        guard let group = try hosts.groups().first(where: { $0.workloads.contains(name.description) }) else {
+            return
+        }
+        takeover = try TakeoverReport(group, hosts)
+        let home = try hosts.all().first { $0.sheet.host == group.home }?.sheet
+        lastTakeover = home?.details.record(of: group.volumes[0])?.takeover?.wording(on: group.home)
     }
 
     var text: String {
         opinions.map { Table.visible("\(name): \($0.host) \($0.says)") + "\n" }.joined()
-            + waiting.map(\.text).joined()
+            + [lastTakeover, waiting.isEmpty ? takeover?.line : nil].compactMap { $0 }
+            .map { Table.visible("\(name): \($0)") + "\n" }.joined() + waiting.map(\.text).joined()
     }
 
     var json: JSON {
@@ -27,6 +38,7 @@ struct PlacedReasons {
     }
 
     func answer(json isJSON: Bool) -> Answer {
-        Answer(text: isJSON ? "\(JSON.object(["refusals": .list([]), "hosts": json]))\n" : text)
+        let facts = JSON.object(["refusals": .list([]), "hosts": json, "takeover": takeover?.json ?? .null])
+        return Answer(text: isJSON ? "\(facts)\n" : text)
     }
 }

@@ -43,7 +43,39 @@ struct WaitingWork {
         {
             waiting.append(try WaitingWork(work, known, list, hosts))
         }
-        return waiting
+        return try waiting
+            + withoutLease(hosts).filter {
+                running.contains($0.workload) && (name ?? $0.workload) == $0.workload
+            }
+    }
+
+    /// Services whose home answers, and keeps them stopped since too few voters do.
+    static func withoutLease(_ hosts: DomainHosts) throws(Complaint) -> [WaitingWork] {
+        let list = try hosts.placed()
+        let works = list.works.filter { $0.isWanted && $0.place.data.lease != nil }
+        guard !works.isEmpty else { return [] }
+        let known = try hosts.all()
+        return works.compactMap { work in
+            guard known.contains(where: { $0.sheet.host == work.home && $0.isAlive }),
+                let lease = list.lease(of: work.workload, known), lease.verdict == .noMajority,
+                case let silent = lease.voters.hosts.filter({ voter in
+                    known.contains { $0.sheet.host == voter && !$0.isAlive }
+                }),
+                let first = silent.first
+            else { return nil }
+            return WaitingWork(
+                work,
+                reason:
+                    "\(work.home) has no lease, since too few of its voters answer: not \(silent.joined(separator: ", "))",
+                advice: [
+                    "it goes on once they are back, here or on the host that has taken over",
+                    "if they are off, say so of each, and it goes on without them: mesh drain \(first) --off",
+                ])
+        }
+    }
+
+    private init(_ work: PlacedList.Work, reason: String, advice: [String]) {
+        (workload, home, self.reason, self.advice) = (work.workload, work.home, reason, advice)
     }
 
     private init(
@@ -62,7 +94,8 @@ struct WaitingWork {
             return
         }
         let gone = host == nil ? "is off" : "doesn't answer"
-        let command = "mesh drain \(work.home) --off"
+        let isMinority = !work.volumes.isEmpty && known.count(where: \.isAlive) * 2 < known.count
+        let command = "mesh drain \(work.home) --off" + (isMinority ? " --yes" : "")
         guard !work.volumes.isEmpty else {
             reason = "it must never run twice, and was to run on \(work.home), which \(gone)"
             advice = ["if \(work.home) is off for good, this starts it elsewhere: \(command)"]
@@ -75,7 +108,12 @@ struct WaitingWork {
             "its data is on \(work.home), which \(gone)"
             + (own.map { ", and \(copies.wording(of: $0))" } ?? "")
         let comeback = host == nil ? "mesh uncordon \(work.home) has it go on there" : "it goes on there"
-        advice = WaitingWork.ways(work, copies, isCopied: (group?.copies ?? 1) > 1, command, comeback)
+        var takeover: [String] = []
+        if let group, let report = try TakeoverReport(group, hosts) {
+            takeover = [report.isReady ? "another host takes over within seconds" : report.line]
+        }
+        advice =
+            takeover + WaitingWork.ways(work, copies, isCopied: (group?.copies ?? 1) > 1, command, comeback)
     }
 
     /// How it can begin without that host.

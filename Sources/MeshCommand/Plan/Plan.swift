@@ -37,14 +37,18 @@ struct Plan: Verb {
                 exitCode: exitCode)
         }
         let places = try AppliedPlaces.complete(applied.workloads, on: nil).map(\.wish)
-        let exclusive = places.filter(ExclusiveHome.isNeeded).map(\.workload.description)
+        let exclusive = places.filter {
+            ExclusiveHome.isNeeded(by: $0) && !($0.place.data.takesOver && !$0.volumes.isEmpty)
+        }.map(\.workload.description)
         if !exclusive.isEmpty, DomainHosts.couldTakePart(options.place.paths) {
             text +=
                 Table.visible(
                     "\nnote: \(exclusive.joined(separator: ", ")) must never run twice, and so stays on one host; only mesh drain"
                         + " moves it") + "\n"
         }
-        let limits = HostLimits.notes(on: applied.workloads.map(\.configuration))
+        let limits =
+            HostLimits.notes(on: applied.workloads.map(\.configuration))
+            + TakeoverReport.notes(on: places, options.place.paths)
         if !limits.isEmpty { text += "\n" + limits.map { Table.visible($0) + "\n" }.joined() }
         return Answer(text: text, exitCode: exitCode)
     }

@@ -14,8 +14,17 @@ enum VolumeChecks {
                 ? VolumeRecords(paths: paths).record(of: volume)
                 : sheets.first { $0.host == group.home }?.details.record(of: volume)
             return (group.copies > 1 ? [copies(group, sheets, record?.trouble ?? "")] : [])
+                + takeover(group, paths)
                 + (group.backupOwner == nil ? [] : [backups(group, record?.backups ?? .init(), paths)])
         }
+    }
+
+    private static func takeover(_ group: VolumeGroup, _ paths: MeshPaths) -> [Finding] {
+        guard group.takesOver, let report = try? TakeoverReport(group, DomainHosts.ofVolumes(paths)) else {
+            return []
+        }
+        let text = "\(group.title): \(report.text)"
+        return [report.isReady ? .ok("takeover", text) : .note("takeover", text, fix: report.fix)]
     }
 
     private static func copies(_ group: VolumeGroup, _ sheets: [HostSheet], _ trouble: String) -> Finding {

@@ -41,8 +41,10 @@ struct VolumeList: Verb {
             let records = held.filter { $0.record.volumes.contains(row.volume) }.sorted { $0.host < $1.host }
             let copies = records.filter(\.record.isCopy)
             let isCopied = groups.contains { $0.volumes.contains(row.volume) && $0.copies > 1 }
-            let trouble =
-                records.first { $0.host == row.host && !$0.record.isCopy && isCopied }?.record.trouble ?? ""
+            let record = records.first { $0.host == row.host && !$0.record.isCopy }?.record
+            let trouble = isCopied ? record?.trouble ?? "" : ""
+            let group = groups.first { $0.volumes.contains(row.volume) && $0.home == row.host }
+            let takeover = try group.flatMap { try TakeoverReport($0, domain) }
             let ages = copies.map { "\($0.host) (\($0.record.age) old)" }.joined(separator: ", ")
             table.add(
                 [
@@ -50,8 +52,11 @@ struct VolumeList: Verb {
                     row.users.isEmpty ? "-" : row.users.joined(separator: " "),
                 ]
                     + (isWide ? [row.host, !ages.isEmpty ? ages : isCopied ? "none yet" : "-"] : []))
-            if !trouble.isEmpty { notes += Table.visible("\(row.volume): \(trouble)") + "\n" }
-            let facts = VolumeList.json(row, copies, trouble)
+            for note in [trouble, record?.takeover?.wording(on: row.host) ?? "", takeover?.line ?? ""]
+            where !note.isEmpty {
+                notes += Table.visible("\(row.volume): \(note)") + "\n"
+            }
+            let facts = VolumeList.json(row, copies, trouble, takeover, record?.takeover)
             if row.folder == nil { elsewhere.append(facts) } else { here.append(facts) }
         }
         guard !options.json else {
@@ -88,7 +93,10 @@ struct VolumeList: Verb {
         return rows
     }
 
-    private static func json(_ row: Row, _ copies: [(host: String, record: VolumeRecord)], _ trouble: String)
+    private static func json(
+        _ row: Row, _ copies: [(host: String, record: VolumeRecord)], _ trouble: String,
+        _ takeover: TakeoverReport?, _ last: VolumeRecord.TakeoverNote?
+    )
         -> JSON
     {
         let list = copies.map { host, record -> JSON in
@@ -103,7 +111,8 @@ struct VolumeList: Verb {
             "volume": .text(row.volume), "bytes": row.bytes.map { .number($0) } ?? .null,
             "used_by": .list(row.users.map { .text($0) }), "folder": row.folder.map { .text($0) } ?? .null,
             "host": row.host.isEmpty ? .null : .text(row.host), "copies": .list(list),
-            "trouble": trouble.isEmpty ? .null : .text(trouble),
+            "trouble": trouble.isEmpty ? .null : .text(trouble), "takeover": takeover?.json ?? .null,
+            "last_takeover": last?.json ?? .null,
         ])
     }
 }

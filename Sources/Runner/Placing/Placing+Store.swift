@@ -37,6 +37,12 @@ struct SharedStore {
 
     mutating func write(_ key: String, _ value: [UInt8]) { updates.append((key, value)) }
 
+    /// Whether the other hosts get messages from this one.
+    var isReached: Bool { heardAt != nil }
+
+    /// Sends a message to the hosts that listen now.
+    mutating func publish(_ message: [UInt8]) { write(SharedStore.beatKey, message) }
+
     mutating func takeUpdates() -> [(key: String, value: [UInt8])] {
         defer { updates = [] }
         return updates
@@ -88,9 +94,10 @@ extension Placing {
     }
 
     private func hear(beat value: [UInt8], at now: MonotonicTime) {
-        guard case .array(let parts)? = try? CBOR(canonical: value), parts.count >= 2,
-            case .text(let host) = parts[0], case .unsigned(let beat) = parts[1]
-        else { return }
+        guard case .array(let parts)? = try? CBOR(canonical: value), parts.count >= 2 else { return }
+        guard case .text(let host) = parts[0], case .unsigned(let beat) = parts[1] else {
+            return leases.hear(parts)
+        }
         if placer.hear(host, beat: beat, Placing.usages(parts.dropFirst(2).first), at: now) {
             isOutdated = true
         }

@@ -27,12 +27,13 @@ final class Placing {
     /// Those that held before the last change of each spec, for `mesh rollback`.
     var formerOrders: [String: [UInt8]] = [:]
     /// The part of each order that the placer decides by.
-    var works: [WorkloadName: PlacedList.Work] = [:]
+    var works: [WorkloadName: PlacedList.Work] = [:] { didSet { leases.isOutdated = true } }
     /// Of orders whose versions have yet to prove themselves.
     var fallbacks: [WorkloadName: PlacementOrder] = [:]
     var files: OrderFiles
     var revoked: RevokedKeys
     var refused = RefusedOrders()
+    lazy var leases = Leases(paths)
     /// Workloads whose orders have changed since the runner looked.
     var changed: Set<WorkloadName> = []
     /// Nil for a host's own orders.

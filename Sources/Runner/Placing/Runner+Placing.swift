@@ -15,6 +15,7 @@ extension Runner {
                 if case .running(let process, _) = entry.phase { noteBegin(process) }
             }
             keepGateway(at: now)
+            tendLeases(at: now)
             var hasActed = place(own, at: now)
             if let placing {
                 placing.ownNames = Set(own.works.keys)
@@ -22,7 +23,7 @@ extension Runner {
                 own.meetNeeds(by: placing)
                 tellStore(placing, at: now)
             }
-            keeper.held = own.placer.held.union(placing?.placer.held ?? [])
+            keeper.held = own.placer.held.union(placing?.placer.held ?? []).union(slotsWithoutLease(at: now))
             let orders = keeper.orders(at: Runner.now())
             carryOut(orders)
             guard hasActed || !orders.isEmpty || own.isOutdated else { return }

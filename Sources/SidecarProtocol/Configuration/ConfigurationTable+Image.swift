@@ -168,6 +168,16 @@ extension ConfigurationKey {
             """,
             value: { .text("\($0)") },
             read: { (text, _) throws(ConfigurationError) in try DataSettings.copies(text) }),
+        .single(
+            "takeover", \.place.data.takesOver, .ofKeeping, example: "true",
+            """
+            Whether another host goes on by itself from the newest copy when the host with its named volumes is lost. It needs \
+            three hosts, and implies two `copies`. The program is killed whenever its host can't reach a majority for 4.5 s.
+            """,
+            value: { .text($0 ? "true" : "false") },
+            read: { (text, _) throws(ConfigurationError) in
+                try ConfigurationGrammar.flag(text, of: "takeover")
+            }),
         ConfigurationKey(
             name: "backup", form: .pairs, change: .ofKeeping, flag: nil,
             example: "{to: /mnt/backups, keep: 14}",

@@ -8,6 +8,13 @@ package struct DataSettings: Hashable, Sendable {
     /// Rises each time that the data gets another home. `mesh` sets it, never a file.
     package var epoch: UInt64 = 0
     package var backup: BackupSettings?
+    /// Whether another host goes on by itself when the home is lost.
+    package var takesOver = false
+    /// From the first order with `takesOver` on. `mesh` sets it, never a file.
+    package var leaseOrigin: LeaseOrigin?
+
+    /// Nil where the service runs without a lease.
+    package var lease: LeaseOrigin? { takesOver ? leaseOrigin : nil }
 
     package init() {}
 
@@ -20,7 +27,11 @@ package struct DataSettings: Hashable, Sendable {
         return number
     }
 
-    var item: CBOR { .array([.unsigned(copies), .unsigned(epoch), backup?.item ?? .null]) }
+    var item: CBOR {
+        let takeover: [CBOR] =
+            takesOver || leaseOrigin != nil ? [.bool(takesOver), leaseOrigin?.item ?? .null] : []
+        return .array([.unsigned(copies), .unsigned(epoch), backup?.item ?? .null] + takeover)
+    }
 
     init(_ item: CBOR) throws(CBORError) {
         guard case .array(let parts) = item, parts.count >= 2, case .unsigned(let copies) = parts[0],
@@ -28,6 +39,26 @@ package struct DataSettings: Hashable, Sendable {
         else { throw .unexpected(field: "copies") }
         (self.copies, self.epoch) = (copies, epoch)
         if parts.count > 2 { backup = BackupSettings(parts[2]) }
+        if parts.count > 4 { (takesOver, leaseOrigin) = (parts[3] == .bool(true), LeaseOrigin(parts[4])) }
+    }
+}
+
+/// Tells a lease from those of earlier workloads of the same name.
+package struct LeaseOrigin: Hashable, Sendable {
+    /// The home at that time, which is the first voter.
+    package let host: String
+    /// In milliseconds since 1970.
+    package let time: UInt64
+
+    package init(host: String, time: UInt64) { (self.host, self.time) = (host, time) }
+
+    package var item: CBOR { .array([.text(host), .unsigned(time)]) }
+
+    package init?(_ item: CBOR) {
+        guard case .array(let parts) = item, parts.count >= 2, case .text(let host) = parts[0],
+            case .unsigned(let time) = parts[1]
+        else { return nil }
+        self.init(host: host, time: time)
     }
 }
 

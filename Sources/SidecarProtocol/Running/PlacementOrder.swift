@@ -87,6 +87,7 @@ package struct PlacementOrder: Hashable, Sendable {
         guard let new = wish, let old = other.wish else { return subject != other.subject }
         var place = new.place
         (place.home, place.data.epoch) = (old.place.home, old.place.data.epoch)
+        place.data.leaseOrigin = old.place.data.leaseOrigin
         return new.version(turn: 0) != old.version(turn: 0) || place != old.place || new.needs != old.needs
             || new.published != old.published
     }

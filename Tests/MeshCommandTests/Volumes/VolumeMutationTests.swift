@@ -70,7 +70,8 @@ import Testing
         let messages: [VolumeMessage] = [
             .offer(VolumeRecord(volumes: ["shop/data"], epoch: 1), digest: [1], processor: "x86_64"),
             .renew(volume: "shop/data", to: "b", isLast: true), .adopt(volume: "shop/data", time: 7),
-            .blocks([[1, 2], [3]]), .renewed(hosts: ["b"], time: 1, pauseMilliseconds: 2),
+            .hold(volume: "shop/data", orders: [[1, 2]]), .blocks([[1, 2], [3]]),
+            .renewed(hosts: ["b"], time: 1, pauseMilliseconds: 2),
         ]
         try Mutations.check("snapshot-index", of: Self.properties, from: [Self.index().encoded()])
         let batch = LogBatch(

@@ -277,6 +277,8 @@ struct DataTests {
             try await succeed(b, "volume", "backup", "bank/data", "data.tar")
             #expect(try await Ledger.rows(inBackup: "data.tar", b.mesh) >= copied)
 
+            // An order from the former home, which is later than the takeover's and names the older data.
+            try await succeed(a, "restart", "bank/ledger")
             try await a.ip("-n", a.network, "link", "set", "eth0", "up")
             try await eventually("the former volumes to be kept aside", within: Self.slow) {
                 folders(a).count { $0.contains("@") } == 2

@@ -47,6 +47,8 @@ struct CopySender {
         guard link.peer.mayRun(group.workloads) else {
             throw Complaint("it wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
         }
+        var record = record
+        record.sourceClock = VolumeRecords.clock
         let offer = VolumeMessage.offer(
             record, digest: BLAKE2b.hash(encoded), processor: CopySender.processor)
         guard try link.ask(offer) == .more else { return }

@@ -35,6 +35,10 @@ final class VolumeAgent {
     private var socket: VolumeSocket?
     private var jobs: [String: Job] = [:]
     private var connections: Set<pid_t> = []
+    /// Since when each `HomeChange` has been due, by its title.
+    private var takeovers: [String: Int] = [:]
+    /// Whether a takeover may be near, which is worth more frequent looks.
+    private var isAlert = false
 
     static func run() -> Never {
         do { try VolumeAgent().serve() } catch { log("no volumes are copied", error) }
@@ -44,9 +48,10 @@ final class VolumeAgent {
     /// Its listener, and the channel to the workload behind that.
     private var descriptors: [Int32] { [socket?.descriptor ?? -1, socket?.launch.channel ?? -1] }
 
-    private static func log(_ subject: String, _ error: any Error) {
-        StandardError.write(
-            Table.visible("\(WallClock.rfc3339(WallClock.now())) \(subject): \(Complaint(error))") + "\n")
+    private static func log(_ subject: String, _ error: any Error) { log("\(subject): \(Complaint(error))") }
+
+    private static func log(_ line: String) {
+        StandardError.write(Table.visible("\(WallClock.rfc3339(WallClock.now())) \(line)") + "\n")
     }
 
     private func serve() throws {
@@ -67,6 +72,7 @@ final class VolumeAgent {
             // The host has left its domain.
             if socket != nil, ImageHost.ownName(paths) != host { return }
             do { try look() } catch { VolumeAgent.log("volumes", error) }
+            if isAlert { looksAt -= VolumeAgent.lookMilliseconds * 3 / 4 }
         }
     }
 
@@ -130,10 +136,30 @@ final class VolumeAgent {
         for group in known where socket != nil && BackupKey.isMissing(for: group, paths) {
             start("the key of \(group.title)") { try BackupKey.needed(for: group, paths) }
         }
-        guard let hosts = try DomainHosts.ofVolumes(paths)?.all(), let own else { return }
+        guard let domain = DomainHosts.ofVolumes(paths), let own else { return }
+        let hosts = try domain.all()
+        try takeOver(known.filter { !$0.home.isEmpty }, hosts, domain)
         if socket == nil, hosts.count > 1 { socket = try VolumeSocket(listeningAs: own, paths) }
         host = own
         try look(at: known.filter { !$0.home.isEmpty }, hosts)
+    }
+
+    private func takeOver(_ groups: [VolumeGroup], _ hosts: [DomainHosts.Host], _ domain: DomainHosts) throws
+    {
+        let (now, before) = (monotonicMilliseconds(), takeovers)
+        takeovers = [:]
+        isAlert = groups.contains { group in
+            group.takesOver && hosts.contains { $0.sheet.host == group.home && !$0.isAlive }
+        }
+        for group in groups {
+            guard let takeover = try HomeChange(group, hosts, domain) else { continue }
+            let since = before[takeover.title] ?? now
+            takeovers[takeover.title] = since
+            guard now - since >= takeover.waitMilliseconds else { continue }
+            start(takeover.title, retry: VolumeAgent.lookMilliseconds) {
+                if let line = try takeover.carryOut(paths) { VolumeAgent.log(line) }
+            }
+        }
     }
 
     private func look(at groups: [VolumeGroup], _ hosts: [DomainHosts.Host]) throws {
@@ -152,6 +178,8 @@ final class VolumeAgent {
                 try StandbyImages.fetch(of: namespaces, paths)
             }
         }
+        let unfinished = HeldCopy.abandoned(besides: records.all.filter(\.isCopy), paths)
+        if !unfinished.isEmpty { start("unfinished copies") { HeldCopy.remove(abandoned: unfinished) } }
         let used = groups.map { SnapshotStore.folder(.own, of: $0.volumes, in: paths) }
         let unused = entries(of: paths.snapshotsFolder).filter {
             $0.hasPrefix("own-") && !$0.hasSuffix(".lock")

@@ -17,7 +17,10 @@ struct VolumeGroup {
     var volumes: [String] { Set(members.flatMap(\.wish.volumes)).sorted() }
     var workloads: [String] { members.map(\.wish.workload.description) }
     var title: String { workloads.joined(separator: ", ") }
-    var copies: Int { Int(clamping: members.map(\.wish.place.data.copies).max() ?? 1) }
+    var copies: Int {
+        max(takesOver ? 2 : 1, Int(clamping: members.map(\.wish.place.data.copies).max() ?? 1))
+    }
+    var takesOver: Bool { !volumes.isEmpty && members.contains(where: \.wish.place.data.takesOver) }
     var epoch: UInt64 { members.map(\.wish.place.data.epoch).max() ?? 0 }
 
     /// Pure.
@@ -71,7 +74,9 @@ struct VolumeGroup {
     /// Gives all members another home, in an epoch above all that any host has seen.
     func rehome(on host: String, _ hosts: DomainHosts) throws {
         let former = try hosts.placed().formerHosts.compactMap { try? HostSheet(canonical: $0) }
-        let seen = VolumeGroup.highestEpoch(of: volumes, try hosts.all().map(\.sheet) + former)
+        let (list, all) = (try hosts.placed(), try hosts.all())
+        let promised = members.compactMap { list.lease(of: $0.wish.workload, all)?.epoch }.max() ?? 0
+        let seen = max(promised, VolumeGroup.highestEpoch(of: volumes, all.map(\.sheet) + former))
         for var member in members {
             member.wish.place.home = host
             if !volumes.isEmpty { member.wish.place.data.epoch = max(epoch, seen) + 1 }

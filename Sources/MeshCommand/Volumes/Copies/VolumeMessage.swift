@@ -11,8 +11,10 @@ enum VolumeMessage: Equatable {
     case renew(volume: String, to: String, isLast: Bool)
     /// To a future home: get what the service needs besides its data.
     case prepare(volume: String)
-    /// To a future home: the copy of this moment, or a later one, becomes the volume.
-    case adopt(volume: String, time: UInt64)
+    /// To a future home: the copy of this moment, or a later one, becomes the volume. `isLoss`: the home is lost.
+    case adopt(volume: String, time: UInt64, isLoss: Bool = false)
+    /// To a home, before the stop of a move: signed orders that start the service again, should the last pass fail.
+    case hold(volume: String, orders: [[UInt8]])
     case drop(volume: String)
     /// A home begins to send PostgreSQL's log: each `LogPosition` in `bytes` is answered by a `LogBatch`.
     case log(volume: String)
@@ -40,7 +42,10 @@ enum VolumeMessage: Equatable {
             case .renew(let volume, let host, let isLast):
                 [.unsigned(2), .text(volume), .text(host), .bool(isLast)]
             case .prepare(let volume): [.unsigned(3), .text(volume)]
-            case .adopt(let volume, let time): [.unsigned(4), .text(volume), .unsigned(time)]
+            case .adopt(let volume, let time, let isLoss):
+                [.unsigned(4), .text(volume), .unsigned(time), .bool(isLoss)]
+            case .hold(let volume, let orders):
+                [.unsigned(80), .text(volume), .array(orders.map { .bytes($0) })]
             case .drop(let volume): [.unsigned(5), .text(volume)]
             case .log(let volume): [.unsigned(60), .text(volume)]
             case .bytes(let bytes): [.unsigned(61), .bytes(bytes)]
@@ -66,8 +71,12 @@ enum VolumeMessage: Equatable {
         case (.unsigned(2), .text(let volume), .text(let host), .bool(let isLast)):
             self = .renew(volume: volume, to: host, isLast: isLast)
         case (.unsigned(3), .text(let volume), _, _): self = .prepare(volume: volume)
-        case (.unsigned(4), .text(let volume), .unsigned(let time), _):
-            self = .adopt(volume: volume, time: time)
+        case (.unsigned(4), .text(let volume), .unsigned(let time), let isLoss):
+            self = .adopt(volume: volume, time: time, isLoss: isLoss == .bool(true))
+        case (.unsigned(80), .text(let volume), .array(let orders), _):
+            self = .hold(
+                volume: volume,
+                orders: orders.compactMap { if case .bytes(let one) = $0 { one } else { nil } })
         case (.unsigned(5), .text(let volume), _, _): self = .drop(volume: volume)
         case (.unsigned(60), .text(let volume), _, _): self = .log(volume: volume)
         case (.unsigned(61), .bytes(let bytes), _, _): self = .bytes(bytes)

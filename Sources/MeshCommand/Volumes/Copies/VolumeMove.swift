@@ -129,16 +129,22 @@ struct GroupMove {
 
     private func handOver(_ source: VolumeLink, _ target: VolumeLink) throws {
         let group = try current()
-        // Ctrl-C would leave the service stopped.
+        let stop = try MoveStop(group, hosts)
+        try Complaint.at(group.home) {
+            try source.ask(.hold(volume: group.volumes[0], orders: stop.resumptions))
+        }
+        // Ctrl-C could leave the service stopped.
         let handlers = [SIGINT, SIGHUP, SIGTERM].map { ($0, signal($0, SIG_IGN)) }
         defer { for (number, handler) in handlers { signal(number, handler) } }
         do {
-            for member in group.members {
-                try hosts.send(.run(member.wish, isStopped: true, turn: member.turn))
-            }
+            try stop.stop(hosts)
             let patience = group.members.map { Int($0.wish.patience.milliseconds) }.max() ?? 0
             let deadline = monotonicMilliseconds() + patience + 30_000
             while !group.claims(on: try HostDuty.sheet(of: group.home, hosts)).isEmpty {
+                guard try HostDuty.isAlive(group.home, hosts) else {
+                    throw Complaint(
+                        "\(group.title) stays on \(group.home): it doesn't answer", fix: "see mesh hosts")
+                }
                 guard monotonicMilliseconds() < deadline else {
                     throw Complaint("\(group.title) doesn't end on \(group.home)", fix: "see mesh ps --wide")
                 }
@@ -147,11 +153,7 @@ struct GroupMove {
             let time = try send(by: source, isLast: true)
             try Complaint.at(host) { try target.ask(.adopt(volume: group.volumes[0], time: time)) }
         } catch {
-            if (try? current()) != nil {
-                for member in group.members {
-                    try hosts.send(.run(member.wish, isStopped: member.isStopped, turn: member.turn))
-                }
-            }
+            MoveStop.resume(by: stop.resumptions, hosts)
             throw error
         }
         guard try current().members.allSatisfy(\.isStopped) else {

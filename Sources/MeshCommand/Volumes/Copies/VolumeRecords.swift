@@ -8,6 +8,9 @@ import SidecarProtocol
 struct VolumeRecords {
     let paths: MeshPaths
 
+    /// In milliseconds since 1970.
+    static var clock: UInt64 { UInt64(clamping: KeyFiles.exactNow().milliseconds) }
+
     var all: [VolumeRecord] {
         entries(of: paths.volumeRecordsFolder).filter { !$0.contains(".") }.compactMap { name in
             let bytes = try? FileContent.read("\(paths.volumeRecordsFolder)/\(name)", atMost: 1 << 16)

@@ -12,18 +12,22 @@ struct VolumeRequests {
     private let hosts: DomainHosts
     /// To the host that a move goes to, kept from the first pass for the last one.
     private var target: VolumeLink?
+    /// See `MoveStop`.
+    private var resumptions: [[UInt8]] = []
 
     static func serve(_ connection: Int32, _ paths: MeshPaths) throws {
         let link = try VolumeLink(connection, isCaller: false, paths)
         var requests: VolumeRequests?
         link.stream.setPatience(seconds: VolumeLink.workSeconds)
-        while let bytes = try? link.receive(atMost: 1 << 16) {
+        defer { requests?.resume() }
+        while let bytes = try? link.receive(atMost: SnapshotIndex.bytesMaximum) {
             do {
                 var current = try requests ?? VolumeRequests(link, paths)
                 defer { requests = current }
                 try link.send(try current.answer(try VolumeMessage(canonical: bytes)))
                 link.stream.setPatience(seconds: VolumeLink.workSeconds)
             } catch {
+                requests?.resume()
                 try link.send(.refused(what: Complaint(error).what, fix: Complaint(error).fix))
                 // The caller may still be sending blocks, and reads the reason after the last one.
                 link.stream.setPatience(seconds: VolumeLink.silenceSeconds)
@@ -40,12 +44,20 @@ struct VolumeRequests {
         (self.link, self.paths, self.own, self.hosts) = (link, paths, own, hosts)
     }
 
+    private mutating func resume() {
+        MoveStop.resume(by: resumptions, hosts)
+        resumptions = []
+    }
+
     private mutating func answer(_ request: VolumeMessage) throws -> VolumeMessage {
         switch request {
         case .offer(let record, let digest, let processor): try take(record, digest, processor)
         case .renew(let volume, let host, let isLast): return try renew(try operated(volume), host, isLast)
         case .prepare(let volume): try prepare(try operated(volume))
-        case .adopt(let volume, let time): try adopt(try operated(volume), time)
+        case .adopt(let volume, let time, let isLoss): try adopt(try operated(volume), time, isLoss)
+        case .hold(let volume, let orders):
+            _ = try operated(volume)
+            resumptions = orders
         case .drop(let volume): try drop(volume)
         case .log(let volume): try HeldLog.receive(volume, over: link, paths)
         case .key(let volume):
@@ -75,6 +87,8 @@ struct VolumeRequests {
     // MARK: The holder of a copy
 
     private func take(_ record: VolumeRecord, _ digest: [UInt8], _ processor: String) throws {
+        var record = record
+        record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecords.clock
         let group = try hosts.group(withVolume: record.volumes.first ?? "")
         let peer: VolumePeer = link.peer
         // A former home that hasn't heard of its successor must not overwrite the successor's copies.
@@ -131,7 +145,7 @@ struct VolumeRequests {
         }
     }
 
-    private func adopt(_ group: VolumeGroup, _ time: UInt64) throws {
+    private func adopt(_ group: VolumeGroup, _ time: UInt64, _ isLoss: Bool) throws {
         try refuseUninvited(group)
         let records = VolumeRecords(paths: paths)
         guard let record = records.copies(of: group.volumes).first, record.time >= time else {
@@ -139,6 +153,10 @@ struct VolumeRequests {
                 "it no longer has that copy of \(group.title)'s data", fix: "see mesh volume list")
         }
         try HeldCopy(of: record.volumes, paths).adopt(record, only: group.volumes)
+        let note = record.takeover(at: VolumeRecords.clock)
+        for volume in record.volumes where isLoss && group.volumes.contains(volume) {
+            try? records.update(volume) { $0.takeover = note }
+        }
     }
 
     private func drop(_ volume: String) throws {
@@ -178,7 +196,10 @@ struct VolumeRequests {
         target = link
         let sender = try CopySender(group, tries: 5, paths)
         try Complaint.at(host) { try sender.send(over: link) }
-        if isLast { try KeyFiles.replace(CopySender.receipt(group, paths), sender.receipt(from: host)) }
+        if isLast {
+            try KeyFiles.replace(CopySender.receipt(group, paths), sender.receipt(from: host))
+            resumptions = []
+        }
         return sender.answer([host])
     }
 }

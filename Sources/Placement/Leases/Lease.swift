@@ -1,0 +1,210 @@
+// One host's part in the lease of a service with `takeover`: as a voter, and as the holder while it is the home. Pure.
+//
+// Theory of operation
+//
+//   Orders propose a home, and may be stale or contradict each other. The lease alone decides whether a host may write.
+//
+//   The home sends a request each second. It holds the lease for `leaseSpan` from the sending of a request that a majority of
+//   the voters has granted. A voter grants to another host only `leaseWaitSpan` after its last grant, or once the former
+//   holder has voted for a successor, which it does after its programs have ended. Any two majorities share a voter, so two
+//   hosts never hold the lease together. Each host measures spans on its own clock, and never compares clocks.
+//
+//   A voter's promise is on the disk before its answer leaves. It never returns to a lower epoch, so overtaken data stays idle.
+//
+//   The holder changes the voters by Raft's rules: one host at a time, each change confirmed by a majority before the next.
+//   A voter refuses a host that knows older voters than itself. A new holder first has the voters confirm its own term.
+
+import Primitives
+import SidecarProtocol
+
+package struct Lease: Sendable {
+    package struct Facts: Sendable {
+        /// By this host's order.
+        package var term: LeaseTerm
+        /// Whether a program that depends on the lease has a process here.
+        package var isRunning = false
+        /// Other hosts that answer.
+        package var living: Set<String> = []
+        /// Those of them that have stored the voters of this term, and so could become voters.
+        package var ready: Set<String> = []
+        /// Hosts that a person has declared off. Majorities are counted without them.
+        package var off: Set<String> = []
+        /// False while the record can't be written.
+        package var mayChangeVoters = true
+
+        package init(term: LeaseTerm) { self.term = term }
+    }
+
+    /// Has to be on the disk before the messages of the step that changed it are sent.
+    package private(set) var record: LeaseRecord
+    private let host: String
+    private let run: UInt64
+    private var term = LeaseTerm.none
+    private var termBegin: MonotonicTime
+    private var steppedAt: MonotonicTime
+    /// The last grant to the holder of `record.promise`; nil once that host has given the lease up.
+    private var grantedAt: MonotonicTime?
+    /// The last sign of a working holder, or the moment from which this host could have heard one.
+    private var quietSince: MonotonicTime
+    /// The time of the last request that each voter has granted, for the present term and voters.
+    private var grants: [String: MonotonicTime] = [:]
+    private var requestsAt: MonotonicTime
+    /// This host's programs have to be gone by then. Nil where it holds no lease.
+    package private(set) var deadline: MonotonicTime?
+
+    /// - Parameter run: another number at each start of the host's runner.
+    package init(_ record: LeaseRecord, host: String, run: UInt64, at now: MonotonicTime) {
+        (self.record, self.host, self.run) = (record, host, run)
+        // The former runner may have granted a moment ago.
+        (termBegin, steppedAt, grantedAt, quietSince, requestsAt) = (now, now, now, now, now)
+    }
+
+    /// When `advance` is due.
+    package var next: MonotonicTime { isHome ? requestsAt : steppedAt + Limits.leaseRenewalSpan }
+
+    package var status: LeaseStatus {
+        var status = LeaseStatus(record)
+        status.isHeld = deadline != nil
+        status.lapsed = steppedAt - quietSince >= Limits.leaseWaitSpan ? term : nil
+        return status
+    }
+
+    private var isHome: Bool { term.holder == host && record.admits(term) }
+
+    /// - Returns: messages for all other hosts.
+    package mutating func advance(_ facts: Facts, at now: MonotonicTime) -> [LeaseMessage] {
+        follow(facts, at: now)
+        var requests: [LeaseMessage] = []
+        // A host that is its own majority gets through several rounds at once.
+        while isHome, requestsAt <= now {
+            let isNew = now - termBegin < Limits.leaseWaitSpan * 2
+            let request = LeaseMessage(
+                kind: deadline != nil || isNew ? .request : .lateRequest, sender: host, origin: record.origin,
+                term: term, voters: record.voters, run: run, time: now)
+            // A move waits for the first lease of a term.
+            let isUrgent = deadline == nil && now - termBegin < Limits.leaseRenewalSpan
+            requestsAt = now + Limits.leaseRenewalSpan / (isUrgent ? 20 : deadline == nil ? 2 : 1)
+            requests = [request]
+            if vote(on: request, facts, at: now) { count(host, grantOf: now, facts, at: now) }
+        }
+        return requests
+    }
+
+    /// - Returns: messages for all other hosts.
+    package mutating func receive(_ message: LeaseMessage, _ facts: Facts, at now: MonotonicTime)
+        -> [LeaseMessage]
+    {
+        guard message.origin == record.origin, message.sender != host else { return [] }
+        if message.voters.isNewer(than: record.voters) { (record.voters, grants) = (message.voters, [:]) }
+        follow(facts, at: now)
+        switch message.kind {
+        case .request, .lateRequest:
+            // The former holder answers in any case, which spares the voters their wait.
+            guard message.voters.hosts.contains(host) || record.promise.holder == host else { return [] }
+            var answer = message
+            answer.kind = vote(on: message, facts, at: now) ? .grant : .refusal
+            (answer.sender, answer.voters) = (host, record.voters)
+            return [answer]
+        case .grant:
+            if message.sender == record.promise.holder, message.term.holder != message.sender,
+                message.term.epoch > record.promise.epoch
+            {
+                grantedAt = nil
+            }
+            guard isHome, message.term == term, message.voters == record.voters, message.run == run,
+                message.time <= now
+            else { return [] }
+            count(message.sender, grantOf: message.time, facts, at: now)
+            return advance(facts, at: now)
+        case .refusal: return []
+        }
+    }
+
+    private mutating func follow(_ facts: Facts, at now: MonotonicTime) {
+        // A host that has slept, or hears no majority, can't tell whether the holder works.
+        let isDeaf = !record.voters.isMajority(facts.living.union([host]), without: facts.off)
+        if isDeaf || now - steppedAt > Limits.leaseRenewalSpan * 3 { quietSince = now }
+        steppedAt = now
+        if facts.term != term {
+            (term, grants) = (facts.term, [:])
+            (termBegin, quietSince, requestsAt) = (now, now, now)
+        }
+        if !isHome || deadline.map({ $0 <= now }) == true { deadline = nil }
+    }
+
+    // MARK: The voter
+
+    private mutating func vote(on request: LeaseMessage, _ facts: Facts, at now: MonotonicTime) -> Bool {
+        guard request.term == term, request.sender == term.holder else { return false }
+        if request.kind == .request { quietSince = now }
+        guard record.admits(term), !record.voters.isNewer(than: request.voters),
+            term.holder == host || !facts.isRunning
+        else { return false }
+        if !["", host, term.holder].contains(record.promise.holder), let grantedAt,
+            now - grantedAt < Limits.leaseWaitSpan
+        {
+            return false
+        }
+        (record.promise, grantedAt) = (term, now)
+        return true
+    }
+
+    // MARK: The holder
+
+    private mutating func count(
+        _ voter: String, grantOf time: MonotonicTime, _ facts: Facts, at now: MonotonicTime
+    ) {
+        grants[voter] = max(time, grants[voter] ?? time)
+        let voters = record.voters.counted(without: facts.off, holder: host)
+        let times = voters.compactMap { grants[$0] }.sorted(by: >)
+        guard times.count * 2 > voters.count else { return }
+        guard record.voters.term == term else { return change(to: record.voters.hosts, at: now) }
+        let end = times[voters.count / 2] + Limits.leaseSpan
+        guard end > now else { return }
+        deadline = max(end, deadline ?? end)
+        let next = voters == record.voters.hosts ? nextVoters(facts) : voters
+        if facts.mayChangeVoters, next != record.voters.hosts { change(to: next, at: now) }
+    }
+
+    private mutating func change(to hosts: [String], at now: MonotonicTime) {
+        record.voters = LeaseVoters(hosts: hosts, term: term, version: record.voters.version + 1)
+        (grants, requestsAt) = ([:], now)
+    }
+
+    /// One step towards three or five voters that answer. With fewer than three hosts the home votes alone, since either of
+    /// two voters would stop the service by its absence.
+    private func nextVoters(_ facts: Facts) -> [String] {
+        let present = record.voters.hosts
+        let others = present.filter { $0 != host }
+        let living =
+            [host] + others.filter(facts.living.contains)
+            + facts.ready.subtracting(present).subtracting(facts.off).subtracting([host]).sorted()
+        let all = living + others.filter { !facts.living.contains($0) }
+        let wanted = all.prefix(living.count >= 5 ? 5 : all.count >= 3 ? 3 : 1)
+        if let missing = wanted.first(where: { !present.contains($0) }) {
+            return (present + [missing]).sorted()
+        }
+        let surplus = all.last { present.contains($0) && !wanted.contains($0) }
+        return present.filter { $0 != surplus }
+    }
+}
+
+extension LeaseVoters {
+    /// The voters that count. Once a person has declared all of them off, the holder votes alone.
+    package func counted(without off: Set<String>, holder: String) -> [String] {
+        let left = hosts.filter { !off.contains($0) }
+        return left.isEmpty ? [holder] : left
+    }
+
+    package func isMajority(_ some: Set<String>, without off: Set<String>) -> Bool {
+        let left = hosts.filter { !off.contains($0) }
+        return left.count(where: some.contains) * 2 > left.count
+    }
+}
+
+extension Limits {
+    package static let leaseRenewalSpan = MonotonicTime.Span.seconds(1)
+    package static let leaseSpan = MonotonicTime.Span.milliseconds(4_500)
+    /// Its lead over `leaseSpan` covers clocks of different speeds, and the time that killed programs take to end.
+    package static let leaseWaitSpan = MonotonicTime.Span.seconds(8)
+}

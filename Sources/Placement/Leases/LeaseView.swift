@@ -1,0 +1,47 @@
+// The state of a lease by the statuses of the hosts that answer, and whether it calls for a new order. Pure.
+
+import SidecarProtocol
+
+package struct LeaseView: Sendable {
+    package enum Verdict: Hashable, Sendable {
+        /// The home holds the lease, or is about to get it.
+        case sound
+        /// Too few voters answer for any host to get the lease.
+        case noMajority
+        /// A majority has missed the home for so long that its lease is over. Another host may take over.
+        case lapsed
+        /// The order was written without knowledge of a later term, and voters refuse it. This host has the newest data.
+        case stale(home: String)
+    }
+
+    /// The newest that any of the hosts knows.
+    package let voters: LeaseVoters
+    /// The voters that answer.
+    package let answering: [String]
+    package let isHeld: Bool
+    package let verdict: Verdict
+    /// The highest that any of the hosts has voted for.
+    package let epoch: UInt64
+
+    /// - Parameters:
+    ///   - term: by the order.
+    ///   - living: the status of the lease on each host that answers.
+    ///   - off: hosts that a person has declared off.
+    package init(_ origin: LeaseOrigin, term: LeaseTerm, living: [String: LeaseStatus], off: Set<String>) {
+        let statuses = living.filter { $0.value.record.origin == origin }
+        let records = statuses.values.map(\.record)
+        voters = records.map(\.voters).max { $1.isNewer(than: $0) } ?? LeaseRecord(origin).voters
+        answering = voters.hosts.filter { statuses[$0] != nil }
+        isHeld = statuses[term.holder]?.isHeld == true
+        epoch = records.map { max($0.promise.epoch, $0.voters.term.epoch) }.max() ?? 0
+        let counted = voters.counted(without: off, holder: term.holder)
+        if !isHeld, counted.count(where: { statuses[$0] != nil }) * 2 <= counted.count {
+            verdict = .noMajority
+        } else if !records.allSatisfy({ $0.admits(term) }) {
+            verdict = .stale(home: voters.term.admits(term) ? term.holder : voters.term.holder)
+        } else {
+            let missing = Set(statuses.filter { $0.value.lapsed == term }.keys)
+            verdict = !isHeld && voters.isMajority(missing, without: off) ? .lapsed : .sound
+        }
+    }
+}

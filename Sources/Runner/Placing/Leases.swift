@@ -1,0 +1,143 @@
+// This host's part in the leases of all services with `takeover`: their records on the disk, and their messages.
+//
+// Messages travel on the channel of the heartbeats, where hosts of earlier releases pass over them.
+
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct Leases {
+    /// Stands where a heartbeat has the host's name.
+    private static let tag = CBOR.unsigned(80)
+
+    private let paths: MeshPaths
+    private let run = UInt64.random(in: 0 ... .max)
+    private(set) var all: [WorkloadName: Lease] = [:]
+    /// For each workload, the leases without which it doesn't run: those of all services that it shares volumes with.
+    private(set) var needed: [WorkloadName: Set<WorkloadName>] = [:]
+    /// Whether orders have changed since the leases were tended.
+    var isOutdated = false
+    /// After a record couldn't be written.
+    private var savesAt = MonotonicTime(nanoseconds: 0)
+    private var outbox: [CBOR] = []
+    fileprivate var inbox: [(name: WorkloadName, message: LeaseMessage)] = []
+
+    init(_ paths: MeshPaths) { self.paths = paths }
+
+    var next: MonotonicTime? { all.values.map { max($0.next, savesAt) }.min() }
+
+    /// The moment until which a workload may run here; nil where one of its leases isn't held.
+    func deadline(of name: WorkloadName) -> MonotonicTime? {
+        let deadlines = (needed[name] ?? []).map { all[$0]?.deadline }
+        return deadlines.contains(nil) ? nil : deadlines.compactMap { $0 }.min()
+    }
+
+    mutating func follow(_ works: [WorkloadName: PlacedList.Work], host: String, at now: MonotonicTime) {
+        (all, needed) = (all.filter { works[$0.key]?.place.data.lease != nil }, [:])
+        for (name, work) in works {
+            guard let origin = work.place.data.lease else { continue }
+            if all[name]?.record.origin != origin {
+                let bytes = OwnFile.read(file(name), atMost: 1 << 16) ?? []
+                let stored = (try? LeaseRecord(try CBOR(canonical: bytes))).flatMap {
+                    $0.origin == origin ? $0 : nil
+                }
+                all[name] = Lease(stored ?? LeaseRecord(origin), host: host, run: run, at: now)
+            }
+            var rest = [work]
+            while let member = rest.popLast() {
+                guard needed[member.workload, default: []].insert(name).inserted else { continue }
+                rest += works.values.filter { $0.volumes.contains(where: member.volumes.contains) }
+            }
+        }
+    }
+
+    /// Takes one step of a lease. A step whose record can't be written has never happened.
+    fileprivate mutating func step(
+        _ name: WorkloadName, _ facts: Lease.Facts, _ message: LeaseMessage?, at now: MonotonicTime
+    ) throws(RunnerFailure) {
+        guard var lease = all[name] else { return }
+        var facts = facts
+        facts.mayChangeVoters = now >= savesAt + Limits.savingSpan
+        let messages = message.map { lease.receive($0, facts, at: now) } ?? lease.advance(facts, at: now)
+        if lease.record != all[name]?.record {
+            guard now >= savesAt else { return }
+            let former = savesAt
+            savesAt = now + Limits.leaseRenewalSpan / 2
+            try OwnFile.makeFolder(paths.leasesFolder)
+            try OwnFile.replace(file(name), lease.record.item.encoded())
+            savesAt = former
+        }
+        all[name] = lease
+        outbox += messages.map { .array([.text(name.namespace), .text(name.name), $0.item]) }
+    }
+
+    fileprivate mutating func takeMessages() -> [UInt8]? {
+        defer { outbox = [] }
+        return outbox.isEmpty ? nil : CBOR.array([Leases.tag, .array(outbox)]).encoded()
+    }
+
+    /// - Parameter parts: of a message on the channel of the heartbeats.
+    mutating func hear(_ parts: [CBOR]) {
+        guard parts.count >= 2, parts[0] == Leases.tag, case .array(let items) = parts[1] else { return }
+        for case .array(let parts) in items where parts.count >= 3 {
+            guard case .text(let namespace) = parts[0], case .text(let label) = parts[1],
+                let name = try? WorkloadName(namespace: namespace, name: label), all[name] != nil,
+                let message = try? LeaseMessage(parts[2])
+            else { continue }
+            inbox.append((name, message))
+        }
+    }
+
+    private func file(_ name: WorkloadName) -> String {
+        "\(paths.leasesFolder)/\(name.namespace).\(name.name)"
+    }
+}
+
+extension Placing {
+    /// Answers the other hosts, and renews this host's leases.
+    ///
+    /// - Parameter running: the workloads that have a process here.
+    func tendLeases(running: Set<WorkloadName>, at now: MonotonicTime, _ log: (String) -> Void) {
+        let steps: [(name: WorkloadName, message: LeaseMessage?)] =
+            leases.inbox.map { ($0.name, $0.message) }
+            + leases.all.filter { $0.value.next <= now || leases.isOutdated }.map { ($0.key, nil) }
+        leases.inbox = []
+        for (name, message) in steps {
+            guard var facts = leaseFacts(name, at: now) else { continue }
+            facts.isRunning = running.contains { leases.needed[$0]?.contains(name) == true }
+            do throws(RunnerFailure) { try leases.step(name, facts, message, at: now) } catch {
+                log("this host can't vote on the lease of \(name): \(error)")
+            }
+        }
+        if let messages = leases.takeMessages(), store?.isReached == true { store?.publish(messages) }
+        let statuses = leases.all.mapValues(\.status)
+        guard statuses != facts.details.leases || leases.isOutdated else { return }
+        (facts.details.leases, facts.leased, isOutdated) = (statuses, Set(leases.needed.keys), true)
+    }
+
+    private func leaseFacts(_ name: WorkloadName, at now: MonotonicTime) -> Lease.Facts? {
+        guard let place = works[name]?.place, let record = leases.all[name]?.record else { return nil }
+        var facts = Lease.Facts(term: LeaseTerm(epoch: place.data.epoch, holder: place.home))
+        let others = placer.others
+        for other in others where placer.isAlive(other.host, at: now) {
+            facts.living.insert(other.host)
+            if let stored = other.details.leases[name]?.record, stored.origin == record.origin,
+                stored.voters.term == facts.term
+            {
+                facts.ready.insert(other.host)
+            }
+        }
+        for voter in record.voters.hosts where voter != host {
+            if let status = others.first(where: { $0.host == voter }) {
+                // A first home of an earlier release never votes. The placer waits until its programs have ended.
+                if record.voters.version == 0, !status.details.copiesVolumes { facts.off.insert(voter) }
+            } else if case .host(_, PlacementOrder.removedDuty, _)? =
+                orders[PlacementOrder.key(ofHost: voter)]?.order.subject
+            {
+                facts.off.insert(voter)
+            }
+        }
+        return facts
+    }
+}

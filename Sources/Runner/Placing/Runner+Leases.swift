@@ -1,0 +1,102 @@
+// Programs that depend on a lease start only while this host holds it, and each launch is told when it runs out.
+
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+extension Runner {
+    /// Renews the leases, hands their deadlines to the launches, and kills those whose lease is lost.
+    func tendLeases(at now: MonotonicTime) {
+        guard let placing else { return }
+        if placing.leases.isOutdated { placing.leases.follow(placing.works, host: placing.host, at: now) }
+        defer { placing.leases.isOutdated = false }
+        guard placing.leases.isOutdated || !placing.leases.all.isEmpty else { return }
+        let running = keeper.kept.values.filter { $0.phase.process != nil }
+        placing.tendLeases(running: Set(running.map(\.slot.workload)), at: now, log)
+        for entry in running where entry.placement.scope == .domain {
+            enforceLease(on: entry, placing, at: now)
+        }
+    }
+
+    /// The slots that may not start now.
+    func slotsWithoutLease(at now: MonotonicTime) -> [Slot] {
+        guard let leases = placing?.leases, !leases.needed.isEmpty else { return [] }
+        return keeper.kept.keys.filter { slot in
+            leases.needed[slot.workload] != nil
+                && leases.deadline(of: slot.workload).map { $0 > now + Limits.leaseRenewalSpan } != true
+        }
+    }
+
+    /// - Returns: the variables by which a new launch finds its deadline.
+    func beginLease(of slot: Slot) throws(RunnerFailure) -> [String] {
+        let path = files.paths.leaseFile(of: slot)
+        guard let leases = placing?.leases, leases.needed[slot.workload] != nil else {
+            unlink(path)
+            return []
+        }
+        let deadline = leases.deadline(of: slot.workload) ?? MonotonicTime(nanoseconds: 0)
+        try OwnFile.replace(path, LeaseFile.content(deadline), isSynced: false)
+        leaseDeadlines[slot] = deadline
+        return ["\(LeaseFile.variableName)=\(path)"]
+    }
+
+    /// Call it before the keeper hears of a launch's end. An end by the deadline is no failure of the program's.
+    func endLease(of slot: Slot, at now: MonotonicTime) {
+        guard let deadline = leaseDeadline(of: slot) else { return }
+        if deadline <= now { restart(slot, because: "its lease has run out", at: now) }
+        leaseDeadlines[slot] = nil
+        unlink(files.paths.leaseFile(of: slot))
+    }
+
+    private func enforceLease(on entry: Keeper.Kept, _ placing: Placing, at now: MonotonicTime) {
+        guard let process = entry.phase.process else { return }
+        let (slot, name) = (entry.slot, entry.slot.workload)
+        guard let needed = placing.leases.needed[name] else {
+            // `takeover` was switched off, or the workload was removed and has its usual time to end.
+            if placing.leases.isOutdated, placing.order(of: name) != nil, leaseDeadline(of: slot) != nil {
+                tell(slot, deadline: LeaseFile.never)
+            }
+            return
+        }
+        let deadline = placing.leases.deadline(of: name)
+        guard let told = leaseDeadline(of: slot) else {
+            return restart(slot, because: "it was started without a lease", at: now)
+        }
+        let successor = needed.compactMap { placing.works[$0]?.home }.first { $0 != placing.host }
+        // A later deadline might reach the launcher too late.
+        if told <= now + LeaseFile.readingSpan || successor != nil {
+            restart(
+                slot, because: successor.map { "\($0) has taken over" } ?? "its lease has run out", at: now)
+            kill(process, SIGKILL)
+        } else if told == LeaseFile.never {
+            tell(slot, deadline: deadline ?? now + Limits.leaseSpan)
+        } else if let deadline, deadline > told {
+            tell(slot, deadline: deadline)
+        }
+    }
+
+    /// It starts again once it has a lease, whatever its `restart` says.
+    private func restart(_ slot: Slot, because reason: String, at now: MonotonicTime) {
+        guard let entry = keeper.kept[slot], entry.isWanted, entry.isRunning else { return }
+        log("\(slot) is stopped: \(reason)")
+        carryOut(keeper.restart(slot, at: now))
+    }
+
+    /// Nil for a launch that watches none. It may be that of an earlier runner.
+    private func leaseDeadline(of slot: Slot) -> MonotonicTime? {
+        leaseDeadlines[slot]
+            ?? OwnFile.read(files.paths.leaseFile(of: slot), atMost: LeaseFile.bytes).flatMap(
+                LeaseFile.deadline)
+    }
+
+    /// In place, which needs no room on a full disk.
+    private func tell(_ slot: Slot, deadline: MonotonicTime) {
+        let file = open(files.paths.leaseFile(of: slot), O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
+        guard file >= 0 else { return }
+        if pwrite(file, LeaseFile.content(deadline), LeaseFile.bytes, 0) == LeaseFile.bytes {
+            leaseDeadlines[slot] = deadline
+        }
+        close(file)
+    }
+}

@@ -1,0 +1,69 @@
+import Placement
+import Primitives
+import SidecarProtocol
+import Testing
+
+@testable import MeshCommand
+
+@Suite("Orders that give data another home")
+struct HomeChangeTests {
+    private func spec(home: String, epoch: UInt64 = 0, takesOver: Bool = true) throws -> Wish {
+        var wish = Wish(
+            workload: try WorkloadName(namespace: "shop", name: "db"), configuration: [], source: "",
+            folder: "/")
+        wish.volumes = ["shop/data", "shop/log"]
+        (wish.place.home, wish.place.data.epoch, wish.place.data.takesOver) = (home, epoch, takesOver)
+        return wish
+    }
+
+    private func sent(_ wish: Wish, after last: Wish?) throws -> Wish {
+        let subject = PlacementOrder.Subject.run(wish, isStopped: false, turn: 0).continuingLease(of: last)
+        let sent = try #require(PlacementOrder(domain: nil, issuedAt: KeyFiles.now(), subject: subject).wish)
+        #expect(try Wish(canonical: sent.encoded()) == sent)
+        return sent
+    }
+
+    @Test("a lease keeps its origin through all later orders, and another home gets another epoch")
+    func origin() throws {
+        #expect(try sent(try spec(home: "a", takesOver: false), after: nil).place.data == DataSettings())
+        let first = try sent(try spec(home: "a"), after: nil)
+        #expect(first.place.data.lease?.host == "a")
+        let off = try sent(try spec(home: "b", takesOver: false), after: first)
+        #expect(off.place.data.lease == nil && off.place.data.epoch == 1)
+        #expect(
+            try sent(try spec(home: "b", epoch: 1), after: off).place.data.lease == first.place.data.lease)
+        #expect(first.version(turn: 0) == off.version(turn: 0))
+    }
+
+    @Test("a stale order gives way only to one host that answers, and has all volumes in a later epoch")
+    func laterData() throws {
+        func host(_ name: String, _ epochs: [UInt64], isAlive: Bool = true) -> DomainHosts.Host {
+            var sheet = HostSheet(host: name, begun: 1)
+            sheet.details.volumeRecords = zip(["shop/data", "shop/log"], epochs).map {
+                VolumeRecord(volumes: [$0], epoch: $1)
+            }
+            return DomainHosts.Host(sheet: sheet, isAlive: isAlive)
+        }
+        let group = VolumeGroup(members: [
+            .init(wish: try spec(home: "a", epoch: 1), isStopped: false, turn: 0)
+        ])
+        #expect(group.hostWithLaterData(among: [host("a", [1, 1]), host("b", [2, 2])]) == "b")
+        for other in [host("b", [1, 1]), host("b", [2]), host("b", [2, 2], isAlive: false)] {
+            #expect(group.hostWithLaterData(among: [host("a", [1, 1]), other]) == nil)
+        }
+        #expect(group.hostWithLaterData(among: [host("a", [2, 2]), host("b", [2, 2])]) == nil)
+    }
+
+    @Test(
+        "the age that a takeover notes is true, however the clocks are set",
+        arguments: [-3_600_000, 0, 3_600_000])
+    func age(lead: Int) throws {
+        var copy = VolumeRecord(volumes: ["shop/data"], epoch: 1)
+        let moment = 1_000_000_000
+        (copy.source, copy.time) = ("a", UInt64(moment + lead))
+        (copy.sourceClock, copy.ownClock) = (copy.time + 2_000, UInt64(moment + 2_000))
+        copy.takeover = copy.takeover(at: UInt64(moment + 42_000))
+        #expect(copy.takeover?.copyAge == 42_000)
+        #expect(try VolumeRecord(copy.item) == copy)
+    }
+}

@@ -1,0 +1,211 @@
+// Hosts that share one lease, on virtual clocks. They are cut off, paused, reset and given orders at random.
+
+import Placement
+import Primitives
+import SeededInput
+import SidecarProtocol
+
+struct LeaseWorld {
+    struct Order {
+        var time: Int
+        var term: LeaseTerm
+    }
+
+    struct Host {
+        let name: String
+        /// The speed of its clock, in thousandths, and what that showed at the world's beginning.
+        var speed = 1_000
+        var offset = 0
+        /// Nil while its runner is dead.
+        var lease: Lease?
+        var disk = LeaseRecord(LeaseWorld.origin)
+        var order = Order(time: 0, term: LeaseTerm(epoch: 0, holder: "h0"))
+        /// When its runner starts next, and until when it is paused or its disk is full, by the world's time.
+        var startsAt = 0
+        var pausedUntil = 0
+        var fullUntil = 0
+        /// The deadline of its program, which outlives the runner; nil where none runs.
+        var program: MonotonicTime?
+        var heard: [String: (time: Int, status: LeaseStatus)] = [:]
+        var off: Set<String> = []
+        /// Since when its agent has seen the same verdict.
+        var verdict = (value: LeaseView.Verdict.sound, since: 0)
+    }
+
+    static let origin = LeaseOrigin(host: "h0", time: 1)
+    private static let tick = 250
+
+    var hosts: [Host]
+    var numbers: SeededNumbers
+    /// In milliseconds.
+    private(set) var time = 0
+    /// Until when nothing passes from one host to another.
+    var cuts: [[Int]]
+    /// Whether messages are also lost, repeated and late.
+    var isRough = false
+    private var messages: [(due: Int, to: Int, message: LeaseMessage)] = []
+    /// The terms in which a program has begun, in their order.
+    private(set) var terms: [LeaseTerm] = []
+    private(set) var violation: String?
+
+    init(hosts count: Int, seed: UInt64) {
+        hosts = (0..<count).map { Host(name: "h\($0)") }
+        numbers = SeededNumbers(state: seed)
+        cuts = Array(repeating: Array(repeating: 0, count: count), count: count)
+    }
+
+    var writers: [String] { hosts.filter { $0.program != nil }.map(\.name) }
+
+    func clock(_ index: Int) -> MonotonicTime {
+        MonotonicTime(nanoseconds: UInt64(time * hosts[index].speed + hosts[index].offset * 1_000) * 1_000)
+    }
+
+    func isAwake(_ index: Int) -> Bool { hosts[index].lease != nil && hosts[index].pausedUntil <= time }
+
+    mutating func run(seconds: Int) { for _ in 0..<seconds * 1_000 / LeaseWorld.tick { advance() } }
+
+    /// - Returns: the milliseconds that it took; nil where it didn't happen.
+    mutating func run(within seconds: Int, until isDone: (LeaseWorld) -> Bool) -> Int? {
+        let begin = time
+        while !isDone(self) {
+            guard time - begin < seconds * 1_000 else { return nil }
+            advance()
+        }
+        return time - begin
+    }
+
+    // MARK: Faults
+
+    mutating func isolate(_ index: Int, for span: Int, sending: Bool = true, receiving: Bool = true) {
+        for other in hosts.indices {
+            if sending { cuts[index][other] = time + span }
+            if receiving { cuts[other][index] = time + span }
+        }
+    }
+
+    mutating func killRunner(_ index: Int, for span: Int) {
+        (hosts[index].lease, hosts[index].heard) = (nil, [:])
+        hosts[index].startsAt = max(hosts[index].startsAt, time + span)
+    }
+
+    mutating func reset(_ index: Int, for span: Int) {
+        killRunner(index, for: span)
+        (hosts[index].program, hosts[index].offset) = (nil, numbers.below(100_000))
+    }
+
+    /// An order by a host that knows no later one.
+    mutating func order(on index: Int, home: String, epoch: UInt64) {
+        hosts[index].order = Order(time: time * 10 + index, term: LeaseTerm(epoch: epoch, holder: home))
+    }
+
+    // MARK: Time
+
+    private mutating func advance() {
+        time += LeaseWorld.tick
+        for index in hosts.indices {
+            // The kernel's timer.
+            if let deadline = hosts[index].program, deadline <= clock(index) { hosts[index].program = nil }
+            if hosts[index].lease == nil, hosts[index].startsAt <= time {
+                hosts[index].lease = Lease(
+                    hosts[index].disk, host: hosts[index].name, run: numbers.next(), at: clock(index))
+            }
+        }
+        if time % 1_000 == 0 { gossip() }
+        for index in hosts.indices where isAwake(index) {
+            if let next = hosts[index].lease?.next, next <= clock(index) { step(index, nil) }
+        }
+        // An answer may come within the same tick. A paused host finds its messages afterwards.
+        for _ in 0..<2 {
+            let waiting = messages
+            messages = []
+            for item in waiting {
+                if item.due > time || hosts[item.to].pausedUntil > time {
+                    messages.append(item)
+                } else {
+                    step(item.to, item.message)
+                }
+            }
+        }
+    }
+
+    private mutating func gossip() {
+        for from in hosts.indices where isAwake(from) {
+            guard let status = hosts[from].lease?.status else { continue }
+            for to in hosts.indices where to != from && isAwake(to) && cuts[from][to] <= time {
+                hosts[to].heard[hosts[from].name] = (time, status)
+                if hosts[to].off.isEmpty { hosts[to].off = hosts[from].off }
+                if hosts[from].order.time > hosts[to].order.time { hosts[to].order = hosts[from].order }
+            }
+        }
+        // The first three hosts have an operator's key.
+        for index in hosts.indices.prefix(3) where isAwake(index) { operate(index) }
+    }
+
+    private func living(_ index: Int) -> [String: LeaseStatus] {
+        hosts[index].heard.compactMapValues { time - $0.time < 3_250 ? $0.status : nil }
+    }
+
+    /// As a volume agent does.
+    private mutating func operate(_ index: Int) {
+        var statuses = living(index)
+        let (name, term) = (hosts[index].name, hosts[index].order.term)
+        statuses[name] = hosts[index].lease?.status
+        let view = LeaseView(LeaseWorld.origin, term: term, living: statuses, off: hosts[index].off)
+        if view.verdict != hosts[index].verdict.value { hosts[index].verdict = (view.verdict, time) }
+        let (span, epoch) = (time - hosts[index].verdict.since, max(view.epoch, term.epoch) + 1)
+        let turn = statuses.keys.count { $0 < name }
+        if case .stale(let home) = view.verdict, span >= (turn + 1) * 4_000 {
+            order(on: index, home: home, epoch: epoch)
+        } else if view.verdict == .lapsed, span >= turn * 4_000,
+            let home = statuses.keys.filter({ $0 != term.holder }).min()
+        {
+            order(on: index, home: home, epoch: epoch)
+        }
+    }
+
+    /// As a runner does.
+    private mutating func step(_ index: Int, _ message: LeaseMessage?) {
+        guard var lease = hosts[index].lease else { return }
+        let (now, term) = (clock(index), hosts[index].order.term)
+        var facts = Lease.Facts(term: term)
+        for (name, heard) in hosts[index].heard where time - heard.time < 3_250 {
+            facts.living.insert(name)
+            if heard.status.record.voters.term == term { facts.ready.insert(name) }
+        }
+        (facts.isRunning, facts.off) = (hosts[index].program != nil, hosts[index].off)
+        facts.mayChangeVoters = hosts[index].fullUntil <= time
+        let sent = message.map { lease.receive($0, facts, at: now) } ?? lease.advance(facts, at: now)
+        guard lease.record == hosts[index].disk || hosts[index].fullUntil <= time else { return }
+        (hosts[index].lease, hosts[index].disk) = (lease, lease.record)
+        for message in sent { send(message, from: index) }
+        if let deadline = lease.deadline {
+            // A holder whose order raises the epoch goes on by its former term's lease, until the voters confirm the new one.
+            let confirmed = lease.record.voters.term
+            if hosts[index].program == nil || terms.last != confirmed {
+                begin(confirmed, on: hosts[index].name)
+            }
+            hosts[index].program = max(deadline, hosts[index].program ?? deadline)
+        } else if term.holder != hosts[index].name, numbers.below(2) == 0 {
+            // A killed program takes a moment to end.
+            hosts[index].program = nil
+        }
+    }
+
+    private mutating func begin(_ term: LeaseTerm, on host: String) {
+        if let other = (writers + [term.holder]).first(where: { $0 != host }) {
+            violation = violation ?? "at \(time) ms \(host) begins beside \(other)"
+        }
+        if let last = terms.last, !last.admits(term) {
+            violation = violation ?? "at \(time) ms \(term) follows \(last)"
+        }
+        if terms.last != term { terms.append(term) }
+    }
+
+    private mutating func send(_ message: LeaseMessage, from: Int) {
+        for to in hosts.indices where to != from && cuts[from][to] <= time {
+            let luck = isRough ? numbers.below(40) : 39
+            if luck > 1 { messages.append((time + (luck < 8 ? numbers.below(1_000) : 0), to, message)) }
+            if luck == 1 || luck == 2 { messages.append((time + numbers.below(20_000), to, message)) }
+        }
+    }
+}
