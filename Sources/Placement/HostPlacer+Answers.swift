@@ -31,6 +31,7 @@ package struct HostAnswer: Hashable, Sendable {
     /// Of the newest version.
     package let refusal: HostSheet.Refusal?
     package let waits: [BudgetWait]
+    package var pressure: HostPressure?
 
     package var isStarting: Bool { if case .starts = verdict { true } else { false } }
     /// Whether it has none of the instances, and may yet take one.
@@ -64,7 +65,7 @@ extension HostPlacer {
     /// By the last decision's knowledge of which hosts live.
     package func answers(to name: WorkloadName) -> [HostAnswer] {
         guard let wish = wishes[name] else { return [] }
-        return (others + [sheet]).sorted { $0.host < $1.host }.map { host in
+        return allHosts.map { host in
             guard isLiving(host.host) else {
                 return HostAnswer(host: host.host, verdict: .silent, refusal: nil, waits: [])
             }
@@ -80,7 +81,8 @@ extension HostPlacer {
                 }
             return HostAnswer(
                 host: host.host, verdict: verdict, refusal: refusal,
-                waits: slots.compactMap { budgetWait(of: $0, on: host.host) })
+                waits: slots.compactMap { budgetWait(of: $0, on: host.host) }, pressure: host.details.pressure
+            )
         }
     }
 
@@ -88,7 +90,7 @@ extension HostPlacer {
 
     private func chance(of host: HostSheet, _ wish: PlacedWish) -> HostAnswer.Verdict {
         if host.host == wish.place.home,
-            let last = (others + [sheet]).first(where: { other in
+            let last = allHosts.first(where: { other in
                 other.claims.contains { $0.key.workload == wish.workload }
             })
         {

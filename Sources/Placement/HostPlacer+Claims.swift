@@ -53,7 +53,7 @@ extension HostPlacer {
             let isNeeded = wish.mayMove && budget(of: wish)?.spared == 0
             isLeaving =
                 isNext && launch?.standing == .ready && (wish.mayOverlap || isNeeded)
-                && mayGoElsewhere(slot, wish)
+                && !facts.volumeWriters.contains(slot.workload) && mayGoElsewhere(slot, wish)
             // Nothing that works ends for a version whose image or program isn't here.
             let isPrepared =
                 !facts.unprepared.contains(slot.workload) && facts.obstacles[slot.workload] == nil
@@ -85,6 +85,7 @@ extension HostPlacer {
             guard let host = knowledge.hosts[name]?.sheet else { return false }
             if host.claims[slot] != nil || hasFailed(wish, on: host) { return true }
             return isFit(host, for: wish) && loads.hasRoom(on: host, for: wish)
+                && host.details.pressure == nil
         }
     }
 

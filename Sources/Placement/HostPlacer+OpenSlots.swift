@@ -165,7 +165,7 @@ extension HostPlacer {
         return knowledge.living.allSatisfy { HostRanking.rank($0, for: Slot(workload)) > own }
     }
 
-    /// The host with the fewest of the workload's instances, and of those the least loaded.
+    /// The host with the fewest of the workload's instances, and of those the least loaded. Hosts under pressure come last.
     func choose(
         _ slot: Slot, _ wish: PlacedWish, _ passed: Set<String>, _ loads: inout HostLoads?
     ) -> String? {
@@ -175,7 +175,8 @@ extension HostPlacer {
             !passed.contains(host.host) && host.claims[slot] == nil && mayTake(slot, wish, host)
                 && known.hasRoom(on: host, for: wish)
         }
-        let orders = fit.map {
+        let eased = fit.filter { $0.details.pressure == nil }
+        let orders = (eased.isEmpty ? fit : eased).map {
             (known.order(of: $0, for: wish), HostRanking.rank($0.host, for: slot), $0.host)
         }
         let best = orders.min { ($0.0.0, $0.0.1, $0.1) < ($1.0.0, $1.0.1, $1.1) }?.2

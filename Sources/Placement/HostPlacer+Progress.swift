@@ -93,7 +93,7 @@ extension HostPlacer {
 
     /// Nil where nothing of the workload waits.
     package func holdup(of name: WorkloadName, in scope: OrderScope) -> Holdup? {
-        guard let wish = wishes[name], wish.count > 0 || wish.isForEachHost else { return nil }
+        guard let wish = wishes[name], wish.isWanted else { return nil }
         if let need = needHoldup(of: wish, in: scope, before: []) { return need }
         let all = instances(of: wish)
         let former = all.filter { $0.claim.version != wish.version }
@@ -114,7 +114,7 @@ extension HostPlacer {
 
     /// Without those that are to go to another host.
     private func lastingInstances(of wish: PlacedWish) -> [PlacedInstance] {
-        guard wish.count > 0 || wish.isForEachHost else { return [] }
+        guard wish.isWanted else { return [] }
         let hasOpenHost = livingHosts.contains { $0.duty == .open }
         let hosts = livingHosts.filter { host in
             (host.duty != .drained || !hasOpenHost) && wish.place.conditions.allSatisfy(host.meets)
@@ -161,7 +161,7 @@ extension HostPlacer {
     package func state(of need: Need, in scope: OrderScope, before: Set<WorkloadName> = []) -> Holdup.Needed {
         guard let needed = wishes[need.workload], !needed.isRemoved else { return .unknown }
         guard !before.contains(need.workload) else { return .circular }
-        guard needed.count > 0 || needed.isForEachHost else { return .stopped }
+        guard needed.isWanted else { return .stopped }
         if let other = needHoldup(of: needed, in: scope, before: before) {
             return .waits(isStuck: other.isStuck)
         }

@@ -18,10 +18,10 @@ extension HostPlacer {
             return .condition(condition)
         }
         for volume in wish.volumes.sorted() where !host.volumes.contains(volume) {
-            let there = (others + [sheet]).filter {
+            let there = allHosts.filter {
                 $0.volumes.contains(volume) || !$0.details.copies(of: [volume]).isEmpty
             }
-            if !there.isEmpty { return .volume(volume, on: there.map(\.host).sorted()) }
+            if !there.isEmpty { return .volume(volume, on: there.map(\.host)) }
         }
         return nil
     }
@@ -35,6 +35,20 @@ extension HostPlacer {
             sum.processors += reserve.processors
         }
         return sum
+    }
+
+    /// Whether the workload has a single instance, and this host has room for a second one while the first ends.
+    package func hasRoomBeside(_ name: WorkloadName) -> Bool {
+        wishes[name].map { $0.count == 1 && lack(for: $0) == nil } ?? false
+    }
+
+    /// The living host that looks for newer images of the workload. It needs an operator's key for the name.
+    ///
+    /// - Parameter origin: where the order was typed, which has the registry's login if any host does.
+    package func updater(of name: WorkloadName, preferring origin: String?) -> String? {
+        let able = livingHosts.filter { $0.details.ports != nil && $0.details.mayOperate(name) }.map(\.host)
+        return able.first { $0 == origin }
+            ?? able.min { HostRanking.rank($0, for: Slot(name)) < HostRanking.rank($1, for: Slot(name)) }
     }
 
     /// What one more needs, and isn't there; nil where there is room.

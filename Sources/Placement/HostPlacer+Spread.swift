@@ -50,8 +50,7 @@ extension HostPlacer {
                     $0.claim.standing == .ready && $0.claim.isProved && $0.claim.version == wish.version
                 })
             else { continue }
-            var loads: HostLoads?
-            guard let target = choose(slot, wish, [], &loads),
+            guard let target = easedHost(for: slot, wish),
                 all.count(where: { $0.host == target }) + 2 <= slots.count
             else { continue }
             return slot

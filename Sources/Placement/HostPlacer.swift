@@ -42,6 +42,8 @@ package struct HostPlacer: Sendable {
         package var metNeeds: Set<Need> = []
         /// Workloads whose newest images aren't here yet.
         package var unprepared: Set<WorkloadName> = []
+        /// Workloads whose instances here write to volumes, named or not. No change or pressure moves them.
+        package var volumeWriters: Set<WorkloadName> = []
         package var setbacks: [Setback] = []
         /// Workloads that a lease keeps from running twice.
         package var leased: Set<WorkloadName> = []
@@ -119,10 +121,12 @@ package struct HostPlacer: Sendable {
     var replacements: Set<Slot> = []
     /// Of the last decision.
     var facts = Facts()
-    /// The slot that this host hands over so that the work is spread.
+    /// The slot that this host hands over, to spread the work or to relieve itself.
     var spreading: (slot: Slot, since: MonotonicTime)?
     /// When it looks next whether the work is spread.
     var spreadsAt: MonotonicTime?
+    /// When it may next hand an instance over for its pressure; nil without any.
+    var shedsAt: MonotonicTime?
     private var awakeAt: MonotonicTime?
     private var wakesAt: MonotonicTime?
     /// When `decide` has something to say again, if nothing is heard before; each heartbeat may put it off.
@@ -185,6 +189,9 @@ package struct HostPlacer: Sendable {
     /// Sheets of all other hosts that were ever heard of.
     package var others: [HostSheet] { knowledge.hosts.values.map(\.sheet) }
 
+    /// The same and this one, by their names.
+    package var allHosts: [HostSheet] { (others + [sheet]).sorted { $0.host < $1.host } }
+
     /// This one, and those that were alive at the last decision.
     var livingHosts: [HostSheet] { [sheet] + knowledge.living.compactMap { knowledge.hosts[$0]?.sheet } }
 
@@ -227,6 +234,7 @@ package struct HostPlacer: Sendable {
         var orders: [Order] = []
         if !facts.isNewcomer {
             spread(at: now)
+            shed(at: now)
             orders = keepClaims(launches, at: now)
             if sheet.claims != before.claims {
                 knowledge.doubtChanges(from: before, to: sheet)

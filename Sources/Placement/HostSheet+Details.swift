@@ -1,5 +1,5 @@
-// What a host says of itself for people who look, and for `mesh`, which decides by it where data lies. Other hosts go by the
-// copies alone: none begins with an empty volume while a copy of it exists.
+// What a host says of itself for people who look, and for `mesh`, which decides by it where data lies. Other hosts go by its
+// pressure, its keys and its copies: none begins with an empty volume while a copy of it exists.
 
 import Primitives
 import SidecarProtocol
@@ -18,8 +18,18 @@ extension HostSheet {
         package var copiesVolumes = false
         /// Its part in the lease of each workload with `takeover`.
         package var leases: [WorkloadName: LeaseStatus] = [:]
+        package var pressure: HostPressure?
+        /// The ports of its gateway. Nil on hosts of earlier releases, which have none and update no images.
+        package var ports: [GatewayPort]?
 
         package init() {}
+
+        package func mayOperate(_ name: WorkloadName) -> Bool {
+            operates.contains {
+                (try? IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil))?.matches(name)
+                    == true
+            }
+        }
 
         /// Its copies that hold any of these volumes.
         package func copies(of volumes: [String]) -> [VolumeRecord] {
@@ -37,11 +47,13 @@ extension HostSheet {
             static let own: UInt64 = 84
             static let volumeRecords: UInt64 = 120
             static let leases: UInt64 = 160
+            static let pressure: UInt64 = 140
+            static let ports: UInt64 = 142
         }
 
         /// Passed over by hosts that don't know them.
         static let keys: Set<UInt64> = [
-            Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords, Key.leases,
+            Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords, Key.pressure, Key.ports, Key.leases,
         ]
 
         func write(into fields: inout CBORFields) {
@@ -56,6 +68,8 @@ extension HostSheet {
                 fields[Key.leases] = .array(
                     leases.sorted { $0.key < $1.key }.map { .array([Slot($0.key).item, $0.value.item]) })
             }
+            fields[Key.pressure] = pressure.map(\.item)
+            fields[Key.ports] = ports.map { .array($0.map(\.item)) }
             if !operates.isEmpty { fields[Key.operates] = .array(operates.map { .text($0) }) }
             if !own.isEmpty {
                 fields[Key.own] = .array(
@@ -70,6 +84,8 @@ extension HostSheet {
                 else { throw .unexpected(field: "volume times") }
                 volumeTimes[volume] = time
             }
+            pressure = fields[Key.pressure].flatMap(HostPressure.init)
+            ports = fields[Key.ports].map(GatewayPort.list)
             copiesVolumes = fields[Key.volumeRecords] != nil
             for item in try Details.items(Key.volumeRecords, fields) {
                 volumeRecords.append(try VolumeRecord(item))

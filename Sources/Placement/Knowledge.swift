@@ -128,7 +128,7 @@ struct Knowledge: Sendable {
 
     mutating func noteServing(_ sheet: HostSheet) {
         for (slot, claim) in sheet.claims where claim.isServing {
-            if let wish = wishes[slot.workload], wish.isForEachHost || wish.count > 0 { served.insert(slot) }
+            if wishes[slot.workload]?.isWanted == true { served.insert(slot) }
         }
     }
 

@@ -41,5 +41,8 @@ package struct PlacedWish: Hashable, Sendable {
     /// Whether the number of its instances goes by their work.
     var isScaled: Bool { !isRemoved && place.range != nil && place.count != .number(0) }
 
+    /// Whether any instance is to run.
+    var isWanted: Bool { count > 0 || isForEachHost }
+
     var isForEachHost: Bool { !isRemoved && place.count == .eachHost }
 }

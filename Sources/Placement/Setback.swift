@@ -12,6 +12,8 @@ package struct Setback: Hashable, Sendable {
         case unhealthy(String)
         /// It was typed on this host while another one changed the workload, too.
         case overridden(by: String)
+        /// It holds still, but this host couldn't look for a newer image.
+        case notUpdated(String)
     }
 
     package var workload: WorkloadName
@@ -22,6 +24,9 @@ package struct Setback: Hashable, Sendable {
     package init(_ workload: WorkloadName, version: UInt64, _ cause: Cause) {
         (self.workload, self.version, self.cause) = (workload, version, cause)
     }
+
+    /// Whether another order holds in its place.
+    package var hasReplaced: Bool { if case .notUpdated = cause { false } else { true } }
 }
 
 extension Setback {
@@ -31,6 +36,7 @@ extension Setback {
             case .ended(let text): (0, text)
             case .unhealthy(let text): (1, text)
             case .overridden(let host): (2, host)
+            case .notUpdated(let text): (3, text)
             }
         return .array([Slot(workload).item, .unsigned(version), .unsigned(kind), .text(text)])
     }
@@ -38,12 +44,12 @@ extension Setback {
     /// Nil for one that this release can't read.
     init?(_ item: CBOR) {
         guard case .array(let parts) = item, parts.count >= 4, let slot = try? Slot(parts[0]),
-            case .unsigned(let version) = parts[1], case .unsigned(let kind) = parts[2], kind <= 2,
+            case .unsigned(let version) = parts[1], case .unsigned(let kind) = parts[2], kind <= 3,
             case .text(let text) = parts[3]
         else { return nil }
         self.init(
             slot.workload, version: version,
-            [.ended(text), .unhealthy(text), .overridden(by: text)][Int(kind)])
+            [.ended(text), .unhealthy(text), .overridden(by: text), .notUpdated(text)][Int(kind)])
     }
 }
 

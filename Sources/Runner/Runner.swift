@@ -34,6 +34,8 @@ final class Runner {
         case reload(Slot)
         /// The end of `mesh image pull`.
         case fetch(WorkloadName, pidfd: Int32)
+        /// The end of `mesh image update`.
+        case update(Placing, pidfd: Int32)
     }
 
     let files: KeptFiles
@@ -142,7 +144,7 @@ final class Runner {
         let leanAt = isLean ? nil : now + .seconds(5)
         let times = [
             keeper.next, nextEnding, own.next, placing?.next, nextScheduled(at: now), scaling.next, idleUntil,
-            leanAt, volumeAgent.next(at: now), placing?.leases.next,
+            leanAt, volumeAgent.next(at: now), placing?.leases.next, gateway.looksAt,
         ]
         guard let next = times.compactMap({ $0 }).min() else { return -1 }
         let left = next - now
@@ -179,6 +181,10 @@ final class Runner {
             sources[token] = nil
             close(pidfd)
             fetchEnded(name)
+        case .update(let placing, let pidfd)?:
+            sources[token] = nil
+            close(pidfd)
+            updateEnded(placing)
         case nil: return
         }
     }
@@ -302,6 +308,21 @@ final class Runner {
         // It isn't started again, by the next runner neither.
         if isChild, let kept = keeper.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
             files.at(name.number).note(status, of: name.workload)
+        }
+    }
+
+    /// An instance has got another number.
+    func follow(_ slot: Slot, to other: Slot) {
+        for (token, source) in sources {
+            switch source {
+            case .launch(slot, let process, let pidfd):
+                sources[token] = .launch(other, process: process, pidfd: pidfd)
+            case .check(let name) where name.slot == slot:
+                let moved = CheckName(slot: other, question: name.question)
+                sources[token] = .check(moved)
+                if let check = checks.removeValue(forKey: name) { checks[moved] = check }
+            default: continue
+            }
         }
     }
 

@@ -28,7 +28,11 @@ struct HostSheetTests {
         sheet.claims[Slot(web, 2)]?.isOnTrial = true
         sheet.setbacks = [
             Setback(web, version: 9, .ended("exit code 3")), Setback(web, version: 8, .overridden(by: "b")),
+            Setback(web, version: 7, .notUpdated("no registry")),
         ]
+        sheet.details.pressure = HostPressure(.memory, isAcute: true)
+        let line = Publication(port: ServicePort(80, .tcp), target: 8080, callee: web)
+        sheet.details.ports = [GatewayPort(line, result: 98), GatewayPort(line, result: nil)]
         return sheet
     }
 

@@ -71,10 +71,11 @@ struct ImagePreparation {
         do throws(ConfigurationError) { name = try ImageName(parsing: configuration.image.name) } catch {
             throw LaunchFailure(error)
         }
+        let ordered = Folders.environment(MeshPaths.orderedImageName).flatMap {
+            ImageDigests(parsing: $0)[name]
+        }
+        if let ordered, let found = held(name, pinned: ordered) { return found }
         if let found = held(name) {
-            let ordered = Folders.environment(MeshPaths.orderedImageName).flatMap {
-                ImageDigests(parsing: $0)[name]
-            }
             guard let ordered, ordered != found.0.digest, !isDry else { return found }
             // Another one of that name is meant, which other hosts may have, though they may be slow to answer.
             for attempt in 0..<ImagePreparation.orderedAttempts {
@@ -121,8 +122,9 @@ struct ImagePreparation {
     ]
 
     /// With a lock under which nobody removes its files.
-    private func held(_ name: ImageName) -> (StoredImage, lock: Int32)? {
-        guard let bytes = SmallFile.read(paths.imageFile(name)),
+    private func held(_ name: ImageName, pinned digest: String? = nil) -> (StoredImage, lock: Int32)? {
+        let file = digest.map { paths.imageFile(name, pinned: $0) } ?? paths.imageFile(name)
+        guard let bytes = SmallFile.read(file),
             let stored = try? StoredImage(canonical: bytes)
         else { return nil }
         let tree = open(paths.imageTree(stored), O_RDONLY | O_DIRECTORY | O_CLOEXEC)

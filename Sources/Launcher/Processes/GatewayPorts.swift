@@ -5,17 +5,23 @@
 // each client that wasn't served, and the launch ends when it closes its end.
 
 import Glibc
+import Primitives
 import SidecarProtocol
 
 struct GatewayPorts {
     private var sockets: [(line: Publication, descriptor: Int32)]
     /// To `mesh forward`; -1 for other launches.
     let channel: Int32
+    /// Of the last attempts, for the runner; nil unless it is a host's gateway.
+    private let file: String?
+    private var tried: [GatewayPort] = []
 
     init(_ plan: LaunchPlan) {
         let lines = plan.configuration.isGateway ? plan.configuration.publish : []
         sockets = zip(lines, plan.published).map { ($0, $1) }
         channel = lines.contains(where: \.isForwarded) ? STDIN_FILENO : -1
+        file =
+            plan.configuration.workload == .gateway ? plan.instanceFolder + "/" + GatewayPort.fileName : nil
         if channel >= 0 { Descriptors.makeNonBlocking(channel) }
     }
 
@@ -26,18 +32,26 @@ struct GatewayPorts {
         }
         guard channel < 0 else { return }
         let socket = PublishedSockets.bind(line)
-        guard socket >= 0 else { return sidecar.send(.port(line, failure: errno)) }
+        let port = GatewayPort(line, result: socket >= 0 ? 0 : errno)
+        if !tried.contains(port) { note(tried.filter { !$0.line.hasSocket(of: line) } + [port]) }
+        guard socket >= 0 else { return sidecar.send(.port(line, failure: port.result ?? 0)) }
         sockets.append((line, socket))
         sidecar.send(.port(line, failure: 0), [socket])
     }
 
     /// Closes the sockets of all other lines.
     mutating func keep(_ lines: [Publication]) {
+        note(tried.filter { lines.contains(where: $0.line.hasSocket) })
         sockets.removeAll { socket in
             guard !lines.contains(where: socket.line.hasSocket) else { return false }
             close(socket.descriptor)
             return true
         }
+    }
+
+    private mutating func note(_ ports: [GatewayPort]) {
+        tried = ports
+        if let file { try? SmallFile.replace(file, CBOR.array(ports.map(\.item)).encoded()) }
     }
 
     func tellForward() { if channel >= 0 { Packet.send([1], to: channel) } }

@@ -214,8 +214,8 @@ struct AppliedFiles {
         }
     }
 
-    mutating func takeImages(in paths: MeshPaths, pulls: Bool) throws(Complaint) {
-        try AppliedImages.complete(&workloads, in: paths, pulls: pulls)
+    mutating func takeImages(in paths: MeshPaths, pulls: Bool, isAnew: Bool) throws(Complaint) {
+        try AppliedImages.complete(&workloads, in: paths, pulls: pulls, isAnew: isAnew)
     }
 
     private static func realPath(_ path: String) throws(Complaint) -> String {

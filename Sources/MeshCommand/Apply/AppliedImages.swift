@@ -1,33 +1,66 @@
 // Images of workloads that are to be kept: here before anything is started, so that a name that is wrong changes nothing.
 
+import Applications
 import Glibc
 import SidecarProtocol
 
 enum AppliedImages {
     /// Brings those that aren't here, and takes over what each says of its own health.
     ///
-    /// - Parameter pulls: else only those that are here are looked at.
+    /// - Parameters:
+    ///   - pulls: else only those that are here are looked at.
+    ///   - isAnew: they have just been fetched anew.
     static func complete(
-        _ workloads: inout [AppliedWorkload], in paths: MeshPaths, pulls: Bool
+        _ workloads: inout [AppliedWorkload], in paths: MeshPaths, pulls: Bool, isAnew: Bool = false
     ) throws(Complaint) {
         let store = ImageStore(paths: paths)
         for index in workloads.indices {
             let configuration = workloads[index].configuration
+            let updated = try updatedSpec(of: workloads[index], in: paths, isAnew: isAnew)
             var digests = ImageDigests()
             for settings in configuration.images {
                 let name = try ImageArgument.name(settings.name)
-                let image =
-                    if let known = store.image(name) { known } else if pulls {
-                        try store.bringFromAnywhere(ImageSource(of: name), as: name)
-                    } else { StoredImage?.none }
-                digests[name] = image?.digest
+                var health: HealthCheck?
+                if let updated, let digest = updated.images[name] {
+                    digests[name] = digest
+                    health = updated.healthOfImage ?? store.image(name, digest: digest)?.healthCheck
+                } else {
+                    let image =
+                        if let known = store.image(name) { known } else if pulls {
+                            try store.bringFromAnywhere(ImageSource(of: name), as: name)
+                        } else { StoredImage?.none }
+                    (digests[name], health) = (image?.digest, image?.healthCheck)
+                }
                 if settings.name == configuration.image.name, workloads[index].wish.health == nil,
                     !workloads[index].isUnchecked
                 {
-                    workloads[index].wish.health = image?.healthCheck
+                    workloads[index].wish.health = health
                 }
             }
             workloads[index].wish.images = digests
+            if configuration.place.update.isSet { workloads[index].wish.orderImages() }
         }
     }
+
+    /// The standing spec, where `update:` has chosen its images. This host may have an older one under the name, or one that failed.
+    private static func updatedSpec(
+        of workload: AppliedWorkload, in paths: MeshPaths, isAnew: Bool
+    ) throws(Complaint) -> Wish? {
+        guard workload.configuration.place.update.isSet else { return nil }
+        guard workload.compose?.build == nil, workload.compose?.pulling != .never else {
+            throw Complaint(
+                "\(workload.wish.workload) has update, and its image doesn't come from a registry",
+                fix: "leave update out beside build and pull_policy: never", exitCode: 2)
+        }
+        guard !isAnew, workload.compose?.pulling != .always,
+            let standing = StoredOrders.spec(of: workload.wish.workload, in: paths),
+            standing.place.update.isSet
+        else { return nil }
+        return standing
+    }
+}
+
+extension Wish {
+    /// Its check, where that is the image's and not the file's.
+    var healthOfImage: HealthCheck? { typed?.health == nil ? health : nil }
 }

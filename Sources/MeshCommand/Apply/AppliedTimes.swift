@@ -18,8 +18,9 @@ enum AppliedTimes {
 
     /// What is wrong with its time zone on this host; nil where nothing is.
     static func trouble(of configuration: WorkloadConfiguration) -> ConfigurationError? {
-        guard let zone = configuration.schedule.zone, zone != "UTC",
-            FileStatus("\(zones)/\(zone)")?.isFolder != false
+        let named = [configuration.schedule.zone, configuration.place.update.zone].compactMap { $0 }
+        guard
+            let zone = named.first(where: { $0 != "UTC" && FileStatus("\(zones)/\($0)")?.isFolder != false })
         else { return nil }
         let parts = zone.split(separator: "/")
         let folder = parts.count > 1 ? "/\(parts[0])" : ""

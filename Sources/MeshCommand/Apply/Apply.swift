@@ -56,7 +56,7 @@ struct Apply: Verb {
             AppliedPlaces.complete(applied.workloads, on: host), options.place, isTrial: diff)
         if !diff { try ComposeNeeds(paths: paths, isAnew: pull).complete(applied.workloads) }
         try applied.manifests?.prepare(in: paths, isTrial: diff)
-        try applied.takeImages(in: paths, pulls: !diff)
+        try applied.takeImages(in: paths, pulls: !diff, isAnew: pull)
         let needs = try AppliedNeeds(applied.workloads, in: paths)
         let workloads = try AppliedPlaces.complete(applied.workloads, on: host)
         // A first runner moves this user's node, and so comes before that is waited for.

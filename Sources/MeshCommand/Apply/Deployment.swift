@@ -81,6 +81,21 @@ struct Deployment {
         }
     }
 
+    /// Standing orders with newer images.
+    init(updating specs: [Wish], _ domain: DomainHosts) throws {
+        (trustDomain, hosts[.host]) = (nil, DomainHosts(own: domain.runner))
+        hosts[domain.scope] = domain
+        for spec in Need.sorted(specs, by: { $0 }) {
+            guard case .run(let old, false, let turn)? = try domain.order(of: spec.workload)?.subject else {
+                continue
+            }
+            var step = Step(
+                scope: domain.scope, wish: spec, turn: turn, change: .restart(["its image"]), isSame: false)
+            step.fallback = try fallback(of: step, to: old)
+            steps.append(step)
+        }
+    }
+
     private mutating func noteOwn(_ names: [WorkloadName]) {
         guard let domain = hosts[.domain], !names.isEmpty else { return }
         notes.append(
@@ -110,20 +125,31 @@ struct Deployment {
             scope: scope, wish: workload.spec(continuing: change.needsStart ? nil : old), turn: turn,
             change: change,
             isSame: change == .none && !isStopped && old?.place == workload.wish.place)
-        if var old, change.needsStart, !step.isDoor, try mayComeBack(old, after: step.wish, in: scope) {
-            old.place.home = step.wish.place.home
-            step.fallback = .run(old, isStopped: false, turn: turn)
-        }
+        if let old, change.needsStart, !step.isDoor { step.fallback = try fallback(of: step, to: old) }
         return step
     }
 
-    /// Whether the former spec serves now. A job doesn't: its former version would run once more, and count as completed. And an
-    /// image that another one of its name has replaced is gone.
-    private func mayComeBack(_ old: Wish, after new: Wish, in scope: OrderScope) throws -> Bool {
-        guard !old.schedule.isSet, !new.schedule.isSet, !old.images.differs(from: new.images),
-            let progress = try hosts[scope]?.view().progress(of: old.workload, in: scope)
-        else { return false }
-        return progress.running.contains { $0.claim.standing == .ready }
+    /// Nil unless the former spec serves now. A job doesn't: its former version would run once more, and count as completed.
+    private func fallback(of step: Step, to former: Wish) throws -> PlacementOrder.Subject? {
+        guard !former.schedule.isSet, !step.wish.schedule.isSet, let hosts = hosts[step.scope],
+            try hosts.view().progress(of: step.name, in: step.scope).running.contains(where: {
+                $0.claim.standing == .ready
+            })
+        else { return nil }
+        var old = former
+        old.place.home = step.wish.place.home
+        // The name leads to the new image. A domain's orders pin theirs in any case.
+        if step.scope == .host, old.images.differs(from: step.wish.images) {
+            let store = ImageStore(paths: hosts.runner.paths)
+            guard
+                old.imageNames.allSatisfy({ name in
+                    old.images[name].flatMap { store.image(name, digest: $0) } != nil
+                })
+            else { return nil }
+            old.statedLaunchVersion = old.launchVersion
+            old.orderImages()
+        }
+        return .run(old, isStopped: false, turn: step.turn)
     }
 
     func plan(_ outcomes: inout KeptOutcomes) {

@@ -21,7 +21,7 @@ struct HostsList: Verb {
             Of hosts that this one has seen. SINCE is when it first was, SEEN when it last was; a host that is \
             connected, or heard of through others, is here now. A manager can deploy, invite, remove hosts, change the \
             policy and renew certificates. An operator can deploy, lock and remove hosts. A standby can take over once no \
-            manager answers.
+            manager answers. RUNS counts the instances that the domain has placed there.
 
             Exit codes: 0 listed; 1 no node runs here, or it doesn't answer.
             """)
@@ -31,8 +31,9 @@ struct HostsList: Verb {
     func answer() throws -> Answer {
         let hosts = try HostsList.hosts(options.place.paths)
         let managers = try DomainManagers(options.place.paths)
-        if options.json { return Answer(text: "\(HostsList.json(hosts, managers))\n") }
-        var table = Table(["HOST", "ADDRESSES", "SINCE", "SEEN", "VERSION", "ROLE"])
+        let balance = HostBalance(options.place.paths)
+        if options.json { return Answer(text: "\(HostsList.json(hosts, managers, balance))\n") }
+        var table = Table(["HOST", "ADDRESSES", "SINCE", "SEEN", "VERSION", "ROLE", "RUNS"])
         for host in hosts {
             table.add([
                 host.name + (host.isOwn ? " (this one)" : ""),
@@ -40,6 +41,7 @@ struct HostsList: Verb {
                 WallClock.rfc3339(Int(host.firstSeen.seconds)),
                 host.isHere ? "now" : WallClock.rfc3339(Int(host.lastSeen.seconds)),
                 host.version.isEmpty ? "-" : host.version, managers?.role(of: host) ?? "-",
+                balance.text(of: host.name),
             ])
         }
         let isMissing = hosts.contains { !$0.isHere && !$0.isOwn }
@@ -67,7 +69,9 @@ struct HostsList: Verb {
         }
     }
 
-    private static func json(_ hosts: [KnownHost], _ managers: DomainManagers?) -> JSON {
+    private static func json(_ hosts: [KnownHost], _ managers: DomainManagers?, _ balance: HostBalance)
+        -> JSON
+    {
         .list(
             hosts.map { host in
                 .object([
@@ -81,6 +85,8 @@ struct HostsList: Verb {
                     "manager": .bool(managers?.manages(host) ?? false),
                     "standby": .bool(managers?.mayTakeOver(host) ?? false),
                     "operating_key_ids": .list(host.keyIDs.map { .text($0.hex) }),
+                    "instances": balance.instances(on: host.name).map { .number($0) } ?? .null,
+                    "pressure": balance.pressure(on: host.name).map { .text("\($0)") } ?? .null,
                 ])
             })
     }

@@ -4,7 +4,7 @@ import SidecarProtocol
 struct ImageNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "image", abstract: "Bring the images whose programs mesh-launch --image runs.",
-        subcommands: [ImagePull.self, ImageImport.self, ImageList.self, ImageRemove.self])
+        subcommands: [ImagePull.self, ImageUpdate.self, ImageImport.self, ImageList.self, ImageRemove.self])
 }
 
 extension StoredImage {

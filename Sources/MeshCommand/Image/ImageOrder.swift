@@ -3,40 +3,6 @@
 import Glibc
 import SidecarProtocol
 
-extension Wish {
-    private static let appliedName = "MESH_IMAGE_APPLIED"
-
-    /// Its images, as they were when this was applied: another one is a change. Older runners pass it on as a variable, of
-    /// which programs of images hear nothing.
-    var images: ImageDigests {
-        get {
-            for name in [Wish.appliedName, MeshPaths.orderedImageName] {
-                if let found = environment.first(where: { $0.hasPrefix(name + "=") }) {
-                    return ImageDigests(parsing: String(found.dropFirst(name.count + 1)))
-                }
-            }
-            return ImageDigests()
-        }
-        set {
-            environment = ownEnvironment
-            if !newValue.isEmpty { environment.append("\(Wish.appliedName)=\(newValue.text)") }
-        }
-    }
-
-    /// Without it.
-    var ownEnvironment: [String] {
-        environment.filter {
-            !$0.hasPrefix(Wish.appliedName + "=") && !$0.hasPrefix(MeshPaths.orderedImageName + "=")
-        }
-    }
-
-    /// For any host of the domain, which then runs these images and no other ones of their names.
-    mutating func orderImages() {
-        let images = images
-        if !images.isEmpty { environment = ownEnvironment + ["\(MeshPaths.orderedImageName)=\(images.text)"] }
-    }
-}
-
 extension ImageStore {
     /// From its registry, or from another host of the domain: that comes first for a launch that was told which image it is
     /// to run, and else where the registry fails.
@@ -47,6 +13,7 @@ extension ImageStore {
         var why = ""
         let told = getenv(MeshPaths.orderedImageName).map { ImageDigests(parsing: String(cString: $0)) }
         if let ordered = told?[name] {
+            if let pinned = image(name, digest: ordered) { return pinned }
             others.domain = DomainImages(ordered, paths)
             if others.domain != nil {
                 do throws(Complaint) { return try bring(others, as: name) } catch {

@@ -6,6 +6,8 @@
 //   sent again, also after a copy that broke off. umoci unpacks it beside that. Both are renamed to their places once
 //   they are whole, and only then is the name there. So nothing that is half done is ever found.
 //
+//   An image whose name goes to another one stays pinned by its digest, for as long as an order or its predecessor names it.
+//
 //   Each copy holds a shared lock. Whoever removes takes it alone, and else leaves the blobs for the next time.
 
 import CLinuxShims
@@ -19,10 +21,11 @@ struct ImageStore {
     // MARK: Reading
 
     /// All that are here, by their names.
-    func images() -> [StoredImage] {
-        entries(of: paths.imageNamesFolder).filter { !$0.contains(".") }.compactMap {
-            let bytes = try? FileContent.read(
-                "\(paths.imageNamesFolder)/\($0)", atMost: Limits.imageDocumentBytesMaximum)
+    func images() -> [StoredImage] { images(in: paths.imageNamesFolder) }
+
+    private func images(in folder: String) -> [StoredImage] {
+        entries(of: folder).filter { !$0.contains(".") }.compactMap {
+            let bytes = try? FileContent.read("\(folder)/\($0)", atMost: Limits.imageDocumentBytesMaximum)
             return bytes.flatMap { try? StoredImage(canonical: $0) }
         }.sorted { $0.title < $1.title }
     }
@@ -31,12 +34,21 @@ struct ImageStore {
         images().first { $0.name == name.full && FileStatus(paths.imageTree($0)) != nil }
     }
 
+    /// Also where its name leads to another one by now.
+    func image(_ name: ImageName, digest: String) -> StoredImage? {
+        (images() + images(in: paths.pinnedImagesFolder)).first {
+            $0.name == name.full && $0.digest == digest && FileStatus(paths.imageTree($0)) != nil
+        }
+    }
+
     // MARK: Bringing
 
     /// Brings an image here, by this name.
-    func bring(_ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil) throws(Complaint)
-        -> StoredImage
-    {
+    ///
+    /// - Parameter takesName: false: it is pinned, and the name goes on leading to the image that it has.
+    func bring(
+        _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil, takesName: Bool = true
+    ) throws(Complaint) -> StoredImage {
         // What the image says nothing of, its root above all, is readable by its users, whatever this one's habit is.
         umask(0o022)
         try makeFolders()
@@ -65,8 +77,28 @@ struct ImageStore {
         stored.hasOneOwner = try identities() == 1
         try unpack(layout, stored, by: tree)
         try keep(layout, at: "\(paths.imageLayoutsFolder)/\(stored.hash)")
-        try write(stored, for: name)
+        if takesName {
+            try give(name, to: stored)
+        } else {
+            try write(stored, to: paths.imageFile(name, pinned: stored.digest))
+        }
         return stored
+    }
+
+    func give(_ name: ImageName, to stored: StoredImage) throws(Complaint) {
+        if let former = image(name), former.digest != stored.digest {
+            try write(former, to: paths.imageFile(name, pinned: former.digest))
+        }
+        try write(stored, to: paths.imageFile(name))
+        unlink(paths.imageFile(name, pinned: stored.digest))
+    }
+
+    /// No image is removed meanwhile.
+    func holding(_ body: () throws -> Void) throws {
+        try makeFolders()
+        let lock = try lock(LOCK_SH)
+        defer { close(lock) }
+        try body()
     }
 
     /// How many ids the files of images may belong to.
@@ -111,8 +143,7 @@ struct ImageStore {
         throw ImageTrouble.unwritable(place)
     }
 
-    private func write(_ image: StoredImage, for name: ImageName) throws(Complaint) {
-        let path = paths.imageFile(name)
+    private func write(_ image: StoredImage, to path: String) throws(Complaint) {
         let draft = "\(path).\(getpid())"
         let file = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
         defer { if file >= 0 { close(file) } }
@@ -149,7 +180,7 @@ struct ImageStore {
         let lock = try lock(LOCK_EX | LOCK_NB)
         defer { if lock >= 0 { close(lock) } }
         guard lock >= 0 else { return }
-        let known = images()
+        let known = images() + prunePinned()
         var over = entries(of: paths.comingImagesFolder).map { "\(paths.comingImagesFolder)/\($0)" }
         let trees = Set(known.map(paths.imageTree))
         for name in entries(of: paths.imageTreesFolder) {
@@ -175,12 +206,24 @@ struct ImageStore {
         _ = try InsideRun.run(["rm", "-rf", "--"] + over)
     }
 
+    /// - Returns: the pinned images that orders still name.
+    private func prunePinned() -> [StoredImage] {
+        let pinned = images(in: paths.pinnedImagesFolder)
+        let ordered = pinned.isEmpty ? [] : StoredOrders.images(in: paths)
+        return pinned.filter { image in
+            guard let name = try? ImageName(parsing: image.name) else { return false }
+            if ordered.contains(where: { $0[name] == image.digest }) { return true }
+            unlink(paths.imageFile(name, pinned: image.digest))
+            return false
+        }
+    }
+
     // MARK: The disk
 
     func makeFolders() throws(Complaint) {
         for folder in [
             paths.imageBlobsFolder, paths.imageLayoutsFolder, paths.imageTreesFolder, paths.imageNamesFolder,
-            paths.comingImagesFolder,
+            paths.comingImagesFolder, paths.pinnedImagesFolder,
         ] { try PrivateFolder.make(folder, in: paths) }
     }
 

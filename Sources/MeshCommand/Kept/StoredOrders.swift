@@ -24,6 +24,17 @@ enum StoredOrders {
         return PlacementOrder.certificate(of: bytes)?.signingKey == key.certificate.signingKey
     }
 
+    /// The images of all standing orders, of their predecessors, and of this host's instances.
+    static func images(in paths: MeshPaths) -> [ImageDigests] {
+        specs(in: paths).keys.flatMap { name -> [ImageDigests] in
+            let key = PlacementOrder.key(of: name)
+            let specs = OrderScope.allCases.flatMap { scope in
+                [key, PlacementOrder.formerPrefix + key].map { order($0, scope, in: paths)?.wish }
+            }
+            return (specs + [Wish.kept(name, in: paths)]).compactMap { $0?.images }
+        }
+    }
+
     /// Of all workloads, also of those that an earlier release keeps without an order.
     static func specs(in paths: MeshPaths) -> [WorkloadName: Wish] {
         var specs: [WorkloadName: Wish] = [:]

@@ -60,7 +60,9 @@ extension DomainHosts {
         // Another host's status may come a moment after its order.
         for _ in 0..<(scope == .host ? 1 : 100) where found == nil {
             usleep(10_000)
-            found = try view().setbacks.first { $0.setback.workload == name && $0.setback.version == version }
+            found = try view().setbacks.first { _, setback in
+                setback.workload == name && setback.version == version && setback.hasReplaced
+            }
         }
         guard let (host, setback) = found else {
             return .failed(

@@ -1,12 +1,13 @@
-// Waiting until this host's gateway has opened or closed the ports of an order.
+// Waiting until the hosts' gateways have opened or closed the ports of an order.
 
 import Glibc
+import Placement
 import Primitives
 import SidecarProtocol
 
 struct GatewayWait {
+    /// A port that isn't open.
     private enum Port {
-        case open
         /// The gateway has yet to hear of it, or to try.
         case underWay
         case refused(String, fix: String)
@@ -18,19 +19,53 @@ struct GatewayWait {
 
     let hosts: DomainHosts
 
-    /// Nil once all of its ports listen here. A domain's port on another host's address is that host's to open.
+    /// Nil once all of its ports listen on every living host. A domain's port on one host's address is that host's to open.
     func failure(of wish: Wish) throws(Complaint) -> DomainHosts.Outcome? {
         guard !wish.published.isEmpty, wish.place.count != .number(0) else { return nil }
+        if let failure = try failureHere(of: wish) { return failure }
+        return hosts.scope == .domain ? try failureElsewhere(of: wish) : nil
+    }
+
+    private func failureElsewhere(of wish: Wish) throws(Complaint) -> DomainHosts.Outcome? {
+        let (begin, own) = (monotonicMilliseconds(), try hosts.placed().host)
+        var refusedSince = begin
+        while true {
+            let (all, now) = (try hosts.all(), monotonicMilliseconds())
+            let waiting = all.filter { $0.isAlive && $0.sheet.host != own }.lazy.compactMap { host in
+                host.sheet.details.ports.flatMap { state(of: wish, in: $0, on: host.sheet.host) }.map {
+                    (host.sheet, $0)
+                }
+            }
+            guard let (host, port) = waiting.first else { return nil }
+            let isLate = now - begin > GatewayWait.patienceMilliseconds
+            // An instance that ends there may still have the port.
+            if case .refused(let what, let fix) = port,
+                isLate || !host.claims.values.contains(where: { $0.standing == .ending })
+            {
+                // That host looks each second.
+                if isLate || now - refusedSince > 2 * GatewayWait.retryMilliseconds {
+                    return .failed("runs, but " + what, fix: "on \(host.host): \(fix)")
+                }
+            } else if isLate {
+                return .failed(
+                    "runs, but the gateway of \(host.host) doesn't open its ports",
+                    fix: "see mesh ps and mesh check there")
+            } else {
+                refusedSince = now
+            }
+            usleep(20_000)
+        }
+    }
+
+    private func failureHere(of wish: Wish) throws(Complaint) -> DomainHosts.Outcome? {
         let begin = monotonicMilliseconds()
         var refusedSince = begin
         while true {
             let (rows, now) = (try hosts.runner.list(), monotonicMilliseconds())
             let gateway = rows.first { $0.workload == .gateway }
-            let entries = published(by: gateway)
-            let waiting = wish.gatewayLines.lazy.map { state(of: $0, in: entries) }.first {
-                if case .open = $0 { false } else { true }
+            guard let waiting = state(of: wish, in: published(by: gateway), on: "this host") else {
+                return nil
             }
-            guard let waiting else { return nil }
             // Its former door or instance may still have the port.
             let isPassing = rows.contains {
                 $0.state == .ending || $0.workload == wish.workload.door && $0.process != 0
@@ -56,50 +91,56 @@ struct GatewayWait {
 
     /// Until the ports of workloads that have ended are free for others.
     func untilClosed(_ names: [WorkloadName]) throws(Complaint) {
-        let (begin, callees) = (monotonicMilliseconds(), Set(names.map(\.description)))
+        let begin = monotonicMilliseconds()
         while monotonicMilliseconds() - begin < 2 * GatewayWait.retryMilliseconds,
             let gateway = try hosts.runner.list().first(where: { $0.workload == .gateway }),
             gateway.state == .ending
-                || published(by: gateway).contains(where: { callees.contains($0["workload"].text ?? "") })
+                || published(by: gateway).contains(where: { $0.line.callee.map(names.contains) == true })
         {
             usleep(10_000)
         }
     }
 
     /// Its sidecar's list of ports; empty where none answers.
-    private func published(by gateway: KeptWorkload?) -> [JSON] {
+    private func published(by gateway: KeptWorkload?) -> [GatewayPort] {
         guard let gateway, gateway.state == .running,
             let folder = Instance.folder(ofLauncher: gateway.process, in: hosts.runner.paths),
             case .success(let answer) = AdminClient.ask(
                 folder + "/" + MeshPaths.adminSocketName, .get("/status"))
         else { return [] }
-        return answer.json?["published"].list ?? []
+        return (answer.json?["published"].list ?? []).compactMap { entry in
+            let text =
+                "\(entry["port"].integer ?? 0):\(entry["to"].integer ?? 0)/\(entry["protocol"].text ?? "")"
+            guard var line = try? Publication(parsing: text) else { return nil }
+            line.address = entry["address"].text.flatMap { IPAddress(literal: $0) }
+            line.callee = entry["workload"].text.flatMap { try? WorkloadName(argument: $0) }
+            let failure = entry["errno"].integer.map(Int32.init(clamping:))
+            return GatewayPort(line, result: entry["listens"].bool == true ? 0 : failure)
+        }
     }
 
-    private func state(of line: Publication, in entries: [JSON]) -> Port {
-        let what = "port \(line.port) of this host can't be published"
-        for entry in entries
-        where entry["port"].integer == Int(line.port.port)
-            && entry["protocol"].text == "\(line.port.protocol)"
-        {
-            var other = line
-            other.address = entry["address"].text.flatMap { IPAddress(literal: $0) }
-            guard other.collides(with: line) else { continue }
-            guard entry["workload"].text == line.callee?.description else {
-                let holder = entry["workload"].text ?? "another workload"
-                return .refused(
-                    "\(what): \(holder) has it", fix: "publish another port, or mesh rm \(holder)")
-            }
-            guard other.hasSocket(of: line), entry["to"].integer == Int(line.target) else { return .underWay }
-            if entry["listens"].bool == true { return .open }
-            guard let code = entry["errno"].integer.map(Int32.init(clamping:)) else { return .underWay }
-            let failure = PortFailure(code)
-            if failure == .noAddress, hosts.scope == .domain { return .open }
-            return .refused(
-                "\(what): \(errorText(code))",
-                fix: failure == .other ? "publish another port" : line.fix(for: failure))
+    /// That of its first port that isn't open; nil where all are.
+    private func state(of wish: Wish, in ports: [GatewayPort], on host: String) -> Port? {
+        wish.gatewayLines.lazy.compactMap { state(of: $0, in: ports, on: host) }.first
+    }
+
+    private func state(of line: Publication, in ports: [GatewayPort], on host: String) -> Port? {
+        let what = "port \(line.port) of \(host) can't be published"
+        guard let port = ports.first(where: { $0.line.collides(with: line) }) else {
+            guard ports.count >= Limits.configurationListMaximum else { return .underWay }
+            return .refused("\(what): the gateway has \(ports.count) ports already", fix: "publish fewer")
         }
-        guard entries.count >= Limits.configurationListMaximum else { return .underWay }
-        return .refused("\(what): the gateway has \(entries.count) ports already", fix: "publish fewer")
+        guard port.line.callee == line.callee else {
+            let holder = port.line.callee?.description ?? "another workload"
+            return .refused("\(what): \(holder) has it", fix: "publish another port, or mesh rm \(holder)")
+        }
+        guard port.line.hasSocket(of: line), port.line.target == line.target, let code = port.result else {
+            return .underWay
+        }
+        let failure = PortFailure(code)
+        if code == 0 || failure == .noAddress && hosts.scope == .domain { return nil }
+        return .refused(
+            "\(what): \(errorText(code))",
+            fix: failure == .other ? "publish another port" : line.fix(for: failure))
     }
 }

@@ -115,10 +115,7 @@ struct OwnedNames {
     /// Where it can be changed.
     private func operators(of works: [PlacedList.Work]) -> String {
         let able = known.filter { host in
-            let patterns = host.sheet.details.operates.compactMap {
-                try? IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil)
-            }
-            return works.allSatisfy { work in patterns.contains { $0.matches(work.workload) } }
+            works.allSatisfy { host.sheet.details.mayOperate($0.workload) }
         }
         let key = "give this host an operator's key: mesh trust operator-key"
         if let host = able.first(where: \.isAlive) {

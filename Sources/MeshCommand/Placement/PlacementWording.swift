@@ -5,7 +5,9 @@ import SidecarProtocol
 
 extension HostAnswer {
     /// Behind the host's name: `runs shop/web`, `may not have it: it is drained`.
-    var wording: String {
+    var wording: String { verdictWording + (pressure.map { "; \($0.wording)" } ?? "") }
+
+    private var verdictWording: String {
         switch verdict {
         case .silent: "doesn't answer"
         case .runs(let slots), .starts(let slots):
@@ -19,6 +21,16 @@ extension HostAnswer {
         case .barred(let obstacle): "may not have it: \(obstacle.wording)"
         case .could: "could run it"
         }
+    }
+}
+
+extension HostPressure {
+    var wording: String {
+        let state =
+            cause == .disk
+            ? "disk \(isAcute ? "is" : "was") nearly full" : "memory \(isAcute ? "is" : "was") under pressure"
+        return "its \(state), so "
+            + (isAcute ? "work leaves it where it can" : "other hosts come first for a while")
     }
 }
 
@@ -55,6 +67,7 @@ extension Setback {
         case .unhealthy(let reason): "\(place)was unhealthy\(Optional(reason).behindColon)\(back)"
         case .overridden(let other):
             "was changed \(place)and on \(other) at the same time; the change of \(other) holds"
+        case .notUpdated(let reason): "\(place)couldn't be updated: \(reason)"
         }
     }
 }

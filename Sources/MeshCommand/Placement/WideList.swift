@@ -23,7 +23,7 @@ struct WideList {
             let sheet = host.sheet
             machines.add([
                 sheet.host, host.isAlive ? sheet.duty.rawValue : "doesn't answer",
-                "\(sheet.claims.keys.count { $0.workload.namespace != "mesh" })",
+                "\(sheet.instanceCount)",
                 "\(sheet.capacity.memory >> 20) MiB", "\(sheet.capacity.processors / 1000)",
                 sheet.labels.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(
                     separator: " "),

@@ -26,7 +26,7 @@ extension Runner {
     private func goesOn(_ name: WorkloadName) -> Bool {
         guard !IdentityPattern.meshOwn.matches(name) else { return false }
         guard let placing = own.works[name] == nil ? placing : own else { return false }
-        return placing.works[name]?.isWanted == true && placing.order(of: name)?.wish?.schedule.isSet == false
+        return placing.goesOn(name) && placing.order(of: name)?.wish?.schedule.isSet == false
     }
 
     private func isServedByOthers(_ slot: Slot) -> Bool {

@@ -132,7 +132,7 @@ extension Runner {
     /// The host has left its domain, and may take part in another one.
     func leaveDomain() {
         placing = nil
-        gateway.isOutdated = true
+        gateway = GatewayWatch()
         for entry in keeper.kept.values where entry.placement.scope == .domain && entry.phase.process == nil {
             end(entry, isStop: false, at: Runner.now())
         }

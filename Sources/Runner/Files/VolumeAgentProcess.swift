@@ -28,7 +28,7 @@ struct VolumeAgentProcess {
         if let domain, now >= looksAt {
             looksAt = now + .milliseconds(500)
             let others = domain.placer.others
-            let hasData = ([domain.placer.sheet] + others).contains {
+            let hasData = domain.placer.allHosts.contains {
                 !$0.volumes.isEmpty || !$0.details.volumeRecords.isEmpty
             }
             if hasData && !others.isEmpty || VolumeAgentProcess.hasBackups(domain) { isNeeded = true }

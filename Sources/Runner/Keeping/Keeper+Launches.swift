@@ -14,6 +14,8 @@ extension Keeper {
     /// - Parameter reloading: slots whose sidecars have yet to confirm a new config.
     func launches(in scope: OrderScope, reloading: Set<Slot> = [], at now: MonotonicTime) -> Launches {
         var launches = Launches()
+        // A change is over once the predecessor has ended.
+        let unsettled = reloading.union(kept.values.filter(\.isPredecessor).map { Slot($0.slot.workload) })
         for entry in kept.values where entry.placement.scope == scope && !entry.isExtra {
             var launch = HostPlacer.Launch(
                 epoch: entry.placement.epoch, version: entry.placement.version, standing: .starting)
@@ -21,7 +23,7 @@ extension Keeper {
             case .running(let process, let since):
                 let next = describe(running: entry, begun: begun[process], since: since, &launch, at: now)
                 launches.next = .earlier(launches.next, next)
-                if reloading.contains(entry.slot) { launch.signs?.remove(.settled) }
+                if unsettled.contains(entry.slot) { launch.signs?.remove(.settled) }
             case .ending where !entry.isWanted: launch.standing = .ending
             case .ending: launch.signs = entry.endsUnhealthy == nil ? [] : .unhealthy
             // A stopped one is kept for people who look, and for what it has changed in its image.

@@ -59,7 +59,7 @@ package struct Keeper: Sendable {
     }
 
     package struct Kept: Sendable {
-        package let slot: Slot
+        package internal(set) var slot: Slot
         package internal(set) var wish: Wish
         package fileprivate(set) var placement: Placement
         /// False once somebody has stopped it.

@@ -59,6 +59,12 @@ extension Keeper {
     /// How many may run beside each other.
     private static let extrasMaximum: UInt32 = 16
 
+    /// Behind all numbers that a placer gives out.
+    func freeExtra(of name: WorkloadName) -> Slot? {
+        let first = UInt32(Limits.instancesMaximum)
+        return (first..<first + Keeper.extrasMaximum).map { Slot(name, $0) }.first { kept[$0] == nil }
+    }
+
     /// The workload's time has come, by its schedule.
     ///
     /// - Returns: also whether it is left out, since the workload still runs.
@@ -79,14 +85,10 @@ extension Keeper {
                 orders.append(.signal(entry.slot, process: process, isLast: false))
             case (.ending, .replace): entry.runsAgain = true
             case (_, .allow):
-                // Behind all numbers that a placer gives out.
-                let first = UInt32(Limits.instancesMaximum)
-                let free = (first..<first + Keeper.extrasMaximum).first { kept[Slot(name, $0)] == nil }
-                guard let free else {
+                guard let slot = freeExtra(of: name) else {
                     isLeftOut = true
                     continue
                 }
-                let slot = Slot(name, free)
                 kept[slot] = Kept(
                     slot: slot, wish: entry.wish, placement: entry.placement, isWanted: true,
                     phase: .idle(due: now),
@@ -100,7 +102,7 @@ extension Keeper {
 }
 
 extension Keeper.Kept {
-    /// It runs beside others, since its time came while they did, and goes with its end.
+    /// It runs beside others, as a predecessor or since its time came while they ran, and goes with its end.
     package var isExtra: Bool { UInt64(slot.number) >= Limits.instancesMaximum }
 
     var startsAtOnce: Bool { isWanted && (!wish.schedule.isSet || runsAgain) }

@@ -69,19 +69,34 @@ extension Runner {
     }
 
     private func missingImages(of wish: Wish) -> [String] {
-        let ordered = ImageDigests(
-            parsing: wish.orderedImagesVariable.first.map {
-                String($0.dropFirst(MeshPaths.orderedImageName.count + 1))
-            } ?? "")
-        return (wish.typed?.images ?? []).compactMap { try? ImageName(parsing: $0.name) }.filter { name in
-            let stored = OwnFile.read(files.paths.imageFile(name), atMost: Limits.runnerFrameBytesMaximum)
-                .flatMap { try? StoredImage(canonical: $0) }
-            return stored == nil || ordered[name].map { $0 != stored?.digest } == true
-        }.map(\.familiar)
+        wish.imageNames.filter { wish.storedImage($0, files.paths) == nil }.map(\.familiar)
     }
 }
 
 extension Wish {
+    /// The one that it was applied with; nil where this host doesn't have that.
+    func storedImage(_ name: ImageName, _ paths: MeshPaths) -> StoredImage? {
+        let digest = images[name]
+        return ([paths.imageFile(name)] + (digest.map { [paths.imageFile(name, pinned: $0)] } ?? [])).lazy
+            .compactMap { OwnFile.read($0, atMost: Limits.runnerFrameBytesMaximum) }
+            .compactMap { try? StoredImage(canonical: $0) }.first { digest == nil || $0.digest == digest }
+    }
+
+    /// Whether it writes to a volume that stays on this host: a named one, a folder of the host, or one that its image declares.
+    func writesVolumes(_ paths: MeshPaths) -> Bool {
+        (typed?.images ?? []).contains { settings in
+            let writes = settings.volumes.contains { volume in
+                if case .memory = volume.source { false } else { !volume.isReadOnly }
+            }
+            let declared = (try? ImageName(parsing: settings.name)).flatMap { storedImage($0, paths) }?
+                .volumes
+            return writes
+                || (declared ?? []).contains { text in
+                    !settings.volumes.contains { $0.target == (try? ConfigurationGrammar.volumeTarget(text)) }
+                }
+        }
+    }
+
     fileprivate var orderedImagesVariable: [String] {
         environment.filter { $0.hasPrefix(MeshPaths.orderedImageName + "=") }
     }

@@ -7,7 +7,10 @@ import SidecarProtocol
 
 extension Placing {
     func domainFacts(_ keeper: Keeper, _ uses: VolumeUses, at now: MonotonicTime) -> HostPlacer.Facts {
-        if let due = store?.looksAt, due <= now { look(at: now) }
+        if let due = store?.looksAt, due <= now {
+            look(at: now)
+            for name in Set(keeper.kept.keys.map(\.workload)) { noteVolumes(of: name, keeper) }
+        }
         var facts = facts
         if isShuttingDown { facts.duty = .drained }
         for name in ownNames { facts.obstacles[name] = "it runs one of its own by that name" }
@@ -31,6 +34,31 @@ extension Placing {
         VolumeUses.survey(paths, into: &facts)
         for wish in orders.values.compactMap(\.order.wish) {
             facts.obstacles[wish.workload] = obstacle(to: wish)
+        }
+    }
+
+    func noteVolumes(of name: WorkloadName, _ keeper: Keeper) {
+        if keeper.instances(of: name).contains(where: { $0.wish.writesVolumes(paths) }) {
+            facts.volumeWriters.insert(name)
+        } else {
+            facts.volumeWriters.remove(name)
+        }
+    }
+
+    /// At each heartbeat. The disk is that of the state folder, which has the images, logs and volumes.
+    func measurePressure(at now: MonotonicTime) {
+        func text(_ path: String) -> String {
+            String(decoding: (OwnFile.read(path, atMost: 8_192) ?? []).prefix(128), as: UTF8.self)
+        }
+        var (reading, disk) = (PressureWatch.Reading(), statvfs())
+        if statvfs(paths.state, &disk) == 0 {
+            reading.diskFree = UInt64(disk.f_bavail) * UInt64(disk.f_frsize)
+            reading.diskTotal = UInt64(disk.f_blocks) * UInt64(disk.f_frsize)
+        }
+        reading.read(memory: text("/proc/meminfo"), stalls: text("/proc/pressure/memory"))
+        pressure.note(reading, at: now)
+        if facts.details.pressure != pressure.pressure {
+            (facts.details.pressure, isOutdated) = (pressure.pressure, true)
         }
     }
 

@@ -68,6 +68,7 @@ extension Placing {
     func release(_ name: WorkloadName) {
         forget(name)
         placer.release(name)
+        scheduleUpdates(of: name, by: nil)
         isOutdated = true
     }
 
@@ -173,6 +174,7 @@ extension Placing {
         case .run(let wish, let isStopped, _):
             let work = work(of: wish, version: order.version, isStopped: isStopped)
             works[wish.workload] = work
+            scheduleUpdates(of: wish.workload, by: work.isWanted ? order : nil)
             var placed = PlacedWish(work)
             placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(wish.workload)
             placer.take(placed, isNew: isNew)
@@ -189,6 +191,7 @@ extension Placing {
             placed.isRemoved = true
             placer.take(placed)
             (works[name], facts.obstacles[name], fallbacks[name]) = (nil, nil, nil)
+            scheduleUpdates(of: name, by: nil)
             changed.insert(name)
         case .host(let name, let duty, let labels) where name == host || scope == .host:
             facts.duty = HostSheet.Duty(rawValue: duty) ?? .cordoned

@@ -114,6 +114,7 @@ extension Placing {
         guard store.beatsAt <= now + slack else { return }
         store.beat += 1
         store.beatsAt = now + placer.heartbeatSpan
+        measurePressure(at: now)
         let stamp = VolumeUses.stamp(paths)
         if stamp != store.volumesStamp {
             (store.volumesStamp, store.looksAt, isOutdated) = (stamp, now, true)

@@ -34,6 +34,8 @@ final class Placing {
     var revoked: RevokedKeys
     var refused = RefusedOrders()
     lazy var leases = Leases(paths)
+    var updates = ImageUpdates()
+    var pressure = PressureWatch()
     /// Workloads whose orders have changed since the runner looked.
     var changed: Set<WorkloadName> = []
     /// Nil for a host's own orders.
@@ -157,7 +159,8 @@ final class Placing {
 
     func hosts(at now: MonotonicTime) -> [PlacedHost] {
         guard isHeard(at: now) else { return [] }
-        return ([placer.sheet] + placer.others).sorted { $0.host < $1.host }
-            .map { PlacedHost(sheet: $0.encoded(), isAlive: placer.isAlive($0.host, at: now)) }
+        return placer.allHosts.map {
+            PlacedHost(sheet: $0.encoded(), isAlive: placer.isAlive($0.host, at: now))
+        }
     }
 }

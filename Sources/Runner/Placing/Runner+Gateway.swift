@@ -12,6 +12,11 @@ struct GatewayWatch {
     var isOutdated = true
     /// Workloads that are stopped or removed, and whose instances here have yet to end their connections.
     var ending: Set<WorkloadName> = []
+    /// When its ports are looked at again; nil while all are open.
+    var looksAt: MonotonicTime?
+    /// Its version and its launch, and since when they are these.
+    fileprivate var seen: (version: UInt64?, process: Int32?)?
+    fileprivate var seenAt = MonotonicTime(nanoseconds: 0)
 }
 
 extension Runner {
@@ -19,11 +24,12 @@ extension Runner {
     func keepGateway(at now: MonotonicTime) {
         let placings = [placing, own].compactMap { $0 }
         let ending = keeper.kept.values.filter { entry in
-            !entry.wish.published.isEmpty && entry.phase.process != nil && !isWanted(entry.slot.workload)
+            !entry.wish.published.isEmpty && entry.phase.process != nil
+                && !placings.contains { $0.goesOn(entry.slot.workload) }
         }
         let names = Set(ending.map(\.slot.workload))
         if names != gateway.ending || placings.contains(where: { !$0.changed.isEmpty }) {
-            gateway = GatewayWatch(isOutdated: true, ending: names)
+            (gateway.isOutdated, gateway.ending) = (true, names)
         }
         // One that is starting can't be reloaded yet.
         if case .running(let process, _)? = keeper.kept[Slot(.gateway)]?.phase, keeper.begun[process] == nil,
@@ -44,17 +50,39 @@ extension Runner {
         _ = try? own.accept(removal.unsigned(), at: now)
     }
 
-    /// Whether an order of this host or of its domain wants instances of it.
-    private func isWanted(_ name: WorkloadName) -> Bool {
-        [placing, own].contains { $0?.works[name]?.isWanted == true }
+    /// Puts the gateway's ports into this host's status, by which `mesh apply` on any host knows whether they are open.
+    func tellPorts(_ domain: Placing, at now: MonotonicTime) {
+        let entry = keeper.kept[Slot(.gateway)]
+        let seen = (entry?.placement.version, entry?.phase.process)
+        let isNew = gateway.seen.map { $0 != seen } ?? true
+        guard isNew || gateway.looksAt.map({ $0 <= now }) == true else { return }
+        let tried =
+            entry?.phase.process.flatMap { instances.path(GatewayPort.fileName, of: $0) }
+            .flatMap { OwnFile.read($0, atMost: Limits.configurationBytesMaximum) }
+            .flatMap { try? CBOR(canonical: $0) }.map(GatewayPort.list) ?? []
+        let ports = (entry?.wish.typed?.publish ?? []).map { line in
+            GatewayPort(line, result: tried.first { $0.line.hasSocket(of: line) }?.result)
+        }
+        if isNew { (gateway.seen, gateway.seenAt) = (seen, now) }
+        let isOpening = ports.contains { $0.result == nil } && now - gateway.seenAt < .seconds(5)
+        let pause: MonotonicTime.Span = isOpening ? .milliseconds(50) : .seconds(1)
+        gateway.looksAt = ports.allSatisfy { $0.result == 0 } ? nil : now + pause
+        if domain.facts.details.ports != ports {
+            (domain.facts.details.ports, domain.isOutdated) = (ports, true)
+        }
     }
 }
 
 extension Placing {
+    /// Whether instances of it are wanted, now or after a pause.
+    func goesOn(_ name: WorkloadName) -> Bool {
+        works[name]?.isWanted == true || order(of: name)?.isPause == true
+    }
+
     /// The orders whose ports are to be open.
     fileprivate var publishing: [PlacementOrder] {
         orders.values.map(\.order).filter { order in
-            order.wish.map { !$0.published.isEmpty && works[$0.workload]?.isWanted == true } ?? false
+            order.wish.map { !$0.published.isEmpty && goesOn($0.workload) } ?? false
         }
     }
 

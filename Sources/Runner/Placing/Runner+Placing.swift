@@ -19,6 +19,7 @@ extension Runner {
             var hasActed = place(own, at: now)
             if let placing {
                 placing.ownNames = Set(own.works.keys)
+                tellPorts(placing, at: now)
                 hasActed = place(placing, at: now) || hasActed
                 own.meetNeeds(by: placing)
                 tellStore(placing, at: now)
@@ -36,7 +37,11 @@ extension Runner {
         placing.changed = []
         if !changed.isEmpty { gateway.isOutdated = true }
         for name in changed { takeOver(name, placing, at: now) }
-        if placing.scope == .domain { noteMissingImages(of: changed, placing) }
+        if placing.scope == .domain {
+            noteMissingImages(of: changed, placing)
+            for name in changed { placing.noteVolumes(of: name, keeper) }
+        }
+        carryOut(keeper.endPredecessors(at: now))
         let launches = keeper.launches(in: placing.scope, reloading: Set(reloads.keys), at: now)
         let orders = placing.decide(launches, keeper, volumeUses, at: now)
         for order in orders {
@@ -48,6 +53,7 @@ extension Runner {
         }
         if placing.isHeard(at: now) { forgetStopped(placing, at: now) }
         if placing.scope == .domain { fetchImages(placing, at: now) }
+        if handsOverUntil == nil { startUpdates(placing, at: now) }
         return !orders.isEmpty
     }
 
@@ -81,7 +87,10 @@ extension Runner {
             entry == nil || entry?.placement.scope == placement.scope
                 || entry?.isWanted == false && entry?.phase.process == nil
         else { return }
-        do throws(RunnerFailure) { try store(wish, as: slot.number, by: placement) } catch {
+        do throws(RunnerFailure) {
+            guard try !makeWay(in: slot, for: wish, by: placement, placing, at: now) else { return }
+            try store(wish, as: slot.number, by: placement)
+        } catch {
             log("\(slot) can't be kept: \(error)")
             return placing.refuse(slot.workload, because: error.description)
         }
@@ -117,8 +126,7 @@ extension Runner {
         }
     }
 
-    private func store(_ wish: Wish, as number: UInt32, by placement: Keeper.Placement) throws(RunnerFailure)
-    {
+    func store(_ wish: Wish, as number: UInt32, by placement: Keeper.Placement) throws(RunnerFailure) {
         for file in wish.files { try put(file, of: wish.workload) }
         try files.at(number).save(wish, isWanted: true, by: placement)
         CompiledFile.keep(wish, files.at(number))
@@ -133,7 +141,7 @@ extension Runner {
         log("\(slot) ends here: \(why)")
         let isStop = placing.works[slot.workload]?.isWanted == false
         end(entry, isStop: isStop, at: now)
-        // Runs beside others by a schedule go with the last of them.
+        // Predecessors, and runs beside others by a schedule, go with the last of them.
         let entries = keeper.instances(of: slot.workload).filter(\.isWanted)
         guard entries.allSatisfy(\.isExtra) else { return }
         for entry in entries { end(entry, isStop: false, at: now) }

@@ -14,13 +14,7 @@ extension Runner {
 
     /// Follows a wish's schedule from now on, or from where an earlier runner was.
     func schedule(_ wish: Wish, since last: WallTime? = nil) {
-        var schedule = wish.schedule
-        if schedule.isSet, schedule.zone == nil {
-            // As the program has it.
-            let zone = wish.surroundings.last { $0.hasPrefix("TZ=") }.map { String($0.dropFirst(3)) }
-            schedule.zone = zone.flatMap { try? ConfigurationGrammar.timeZone($0) }
-        }
-        let now = Runner.wall()
+        let (schedule, now) = (wish.zoned(wish.schedule), Runner.wall())
         let isNew = timetable.take(schedule, of: wish.workload, last: last, at: now, TimeZones.offset)
         // From here on times are made up for, whatever becomes of this runner.
         guard isNew, last == nil else { return }
@@ -42,7 +36,9 @@ extension Runner {
 
     /// When they are to be looked at again. The clock may be set meanwhile.
     func nextScheduled(at now: MonotonicTime) -> MonotonicTime? {
-        timetable.next.map { now + min(Runner.wall().span(until: $0), .seconds(60)) }
+        let heard = [own, placing].compactMap { $0 }.filter { $0.isHeard(at: now) && handsOverUntil == nil }
+        return ([timetable] + heard.map(\.updates.timetable)).compactMap(\.next).min()
+            .map { now + min(Runner.wall().span(until: $0), .seconds(60)) }
     }
 
     func reports() -> [KeptWorkload] {
@@ -58,11 +54,30 @@ extension Runner {
 extension KeptFiles {
     /// Keeps up to when the workload's schedule was followed.
     func note(_ time: WallTime, of name: WorkloadName) {
-        try? OwnFile.replace(folder(name) + "/time", Array("\(time.milliseconds)".utf8))
+        OwnFile.note(time, in: folder(name) + "/time")
     }
 
-    func time(of name: WorkloadName) -> WallTime? {
-        OwnFile.read(folder(name) + "/time", atMost: 32)
+    func time(of name: WorkloadName) -> WallTime? { OwnFile.time(in: folder(name) + "/time") }
+}
+
+extension Wish {
+    /// Times without a zone are in the one that the program has.
+    func zoned(_ times: Schedule) -> Schedule {
+        guard times.isSet, times.zone == nil else { return times }
+        var times = times
+        let zone = surroundings.last { $0.hasPrefix("TZ=") }.map { String($0.dropFirst(3)) }
+        times.zone = zone.flatMap { try? ConfigurationGrammar.timeZone($0) }
+        return times
+    }
+}
+
+extension OwnFile {
+    static func note(_ time: WallTime, in path: String) {
+        try? replace(path, Array("\(time.milliseconds)".utf8))
+    }
+
+    static func time(in path: String) -> WallTime? {
+        read(path, atMost: 32)
             .flatMap { Int64(String(decoding: $0, as: UTF8.self)) }.map { WallTime(milliseconds: $0) }
     }
 }

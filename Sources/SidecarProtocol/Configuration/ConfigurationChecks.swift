@@ -29,6 +29,7 @@ extension WorkloadConfiguration {
         found += programsWithout()
         found += withoutImage()
         found += withoutTime()
+        found += withoutTag()
         if let error = place.contradiction {
             found.append(Contradiction(key: "instances", index: 0, error: error))
         }
@@ -167,9 +168,19 @@ extension WorkloadConfiguration {
     }
 
     private func withoutTime() -> [Contradiction] {
-        guard !schedule.isSet, schedule != Schedule() else { return [] }
-        let error = ConfigurationError("schedule names no time", fix: "add at: \"0 3 * * *\"")
-        return [Contradiction(key: "schedule", index: 0, error: error)]
+        [("schedule", schedule), ("update", place.update)].filter { !$1.isSet && $1 != Schedule() }.map {
+            key, _ in
+            let error = ConfigurationError("\(key) names no time", fix: "add at: \"0 3 * * *\"")
+            return Contradiction(key: key, index: 0, error: error)
+        }
+    }
+
+    private func withoutTag() -> [Contradiction] {
+        guard place.update.isSet, images.allSatisfy({ $0.name.contains("@") }) else { return [] }
+        let error = ConfigurationError(
+            "update follows the tag of an image, and there is none",
+            fix: "write the image as nginx:1.27, without a digest; or leave update out")
+        return [Contradiction(key: "update", index: 0, error: error)]
     }
 
     /// What only an image's files have.

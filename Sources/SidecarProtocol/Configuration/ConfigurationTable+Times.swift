@@ -1,4 +1,4 @@
-// The keys of a workload's configuration that say when it is started, and when it is found.
+// The keys of a workload's configuration that say when it is started, updated and found.
 
 import Primitives
 
@@ -19,6 +19,18 @@ extension ConfigurationKey {
             },
             value: \.schedule.value, differs: { $0.schedule != $1.schedule },
             copy: { $1.schedule = $0.schedule }, extend: { $1.schedule = $0.schedule }),
+        ConfigurationKey(
+            name: "update", form: .pairs, change: .ofKeeping, flag: nil, example: "0 4 * * *",
+            explanation: """
+                The times at which the registry is asked whether its image's tag leads to a newer image, which then replaces the \
+                running one as by `mesh apply`. If that fails, the former image comes back. `at`, `zone` and `late` are as \
+                `schedule` has them.
+                """,
+            read: { (text, _, configuration) throws(ConfigurationError) in
+                try configuration.place.update.read(text, of: "update")
+            },
+            value: \.place.update.value, differs: { $0.place.update != $1.place.update },
+            copy: { $1.place.update = $0.place.update }, extend: { $1.place.update = $0.place.update }),
         .single(
             "ready", \.readiness, form: .health, .ofKeeping, example: "http://localhost:8080/ready",
             """

@@ -49,6 +49,8 @@ package struct PlaceSettings: Hashable, Sendable {
     package var home = ""
     /// What becomes of the data in its volumes.
     package var data = DataSettings()
+    /// When the tags of its images are looked up, and followed to newer images.
+    package var update = Schedule()
 
     package init() {}
 }
@@ -144,11 +146,13 @@ extension PlaceSettings {
             number, .unsigned(reserve.memory), .unsigned(reserve.processors),
             .array(conditions.map { .text($0.spelling) }),
         ]
-        let isLonger = range != nil || budget != nil || data != DataSettings()
+        let updates = update != Schedule()
+        let isLonger = range != nil || budget != nil || data != DataSettings() || updates
         guard isLonger || endsFirst || isExclusive || !home.isEmpty else { return .array(parts) }
         // Earlier versions read no further.
         var later: [CBOR] = isLonger ? [range?.item ?? .null, budget?.item ?? .null] : []
-        if data != DataSettings() { later.append(data.item) }
+        if data != DataSettings() || updates { later.append(data.item) }
+        if updates { later.append(update.item) }
         return .array(parts + [.bool(endsFirst), .bool(isExclusive), .text(home)] + later)
     }
 
@@ -176,5 +180,6 @@ extension PlaceSettings {
         if parts[7] != .null { range = try InstanceRange(parts[7]) }
         if parts[8] != .null { budget = try InstanceBudget(parts[8]) }
         if parts.count > 9, parts[9] != .null { data = try DataSettings(parts[9]) }
+        if parts.count > 10, parts[10] != .null { update = try Schedule(parts[10]) }
     }
 }

@@ -4,6 +4,8 @@
 //               /layouts/H    an OCI layout for each image, by its manifest's hash
 //               /trees/H      its files, once for all that run it; H.one where they have one owner
 //               /names/N      a StoredImage, by the hash of its name
+//               /pinned/N     the same for an image that orders name by its digest, while its name leads to another one
+//               /updates      the last outcome of `update:` for each workload
 //               /coming       what is only just being brought here
 //               /changes      what workloads have changed, see `ImageChanges`
 //   STATE/volumes/NAMESPACE/NAME
@@ -20,11 +22,22 @@ extension MeshPaths {
     package var imageLayoutsFolder: String { imagesFolder + "/layouts" }
     package var imageTreesFolder: String { imagesFolder + "/trees" }
     package var imageNamesFolder: String { imagesFolder + "/names" }
+    package var pinnedImagesFolder: String { imagesFolder + "/pinned" }
+    package var imageUpdatesFolder: String { imagesFolder + "/updates" }
     package var comingImagesFolder: String { imagesFolder + "/coming" }
     package var imageChangesFolder: String { imagesFolder + "/changes" }
 
     package func imageFile(_ name: ImageName) -> String {
         "\(imageNamesFolder)/\(SHA256.hash(Array(name.full.utf8)).hex)"
+    }
+
+    package func imageFile(_ name: ImageName, pinned digest: String) -> String {
+        "\(pinnedImagesFolder)/\(SHA256.hash(Array("\(name.full) \(digest)".utf8)).hex)"
+    }
+
+    /// Why the last look for a newer image has failed; missing where it hasn't.
+    package func updateFailureFile(_ workload: WorkloadName) -> String {
+        "\(imageUpdatesFolder)/\(workload.namespace).\(workload.name).failure"
     }
 
     package func imageTree(_ image: StoredImage) -> String { "\(imageTreesFolder)/\(image.treeName)" }
@@ -37,7 +50,7 @@ extension MeshPaths {
     /// Which of them a launch begins with, where a runner keeps several instances.
     package static let instanceNumberName = "MESH_INSTANCE_NUMBER"
 
-    /// The digest of the image that a launch is to run, where the domain's hosts have an order about it.
+    /// The digests of the images that a launch is to run, where its order pins them.
     package static let orderedImageName = "MESH_IMAGE_ORDERED"
 
     package var volumesFolder: String { state + "/volumes" }

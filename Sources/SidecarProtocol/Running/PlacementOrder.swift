@@ -25,6 +25,8 @@ package struct PlacementOrder: Hashable, Sendable {
     package var subject: Subject
     /// Nil in orders of earlier releases, and in those that were signed anew.
     package var origin: Origin?
+    /// It stops the workload for a moment only: published ports stay open, and new connections wait. For a domain alone.
+    package var isPause = false
 
     package struct Origin: Hashable, Sendable {
         /// Where it was typed.
@@ -109,6 +111,7 @@ extension PlacementOrder {
         static let subject: UInt64 = 4
         /// Passed over by hosts that don't know it.
         static let origin: UInt64 = 64
+        static let isPause: UInt64 = 140
     }
 
     package func signed(by key: SigningKeyPair, certificate: Certificate) -> [UInt8] {
@@ -122,6 +125,7 @@ extension PlacementOrder {
             }
             return .array([.text(origin.host), .map(pairs)])
         }
+        if isPause { fields.known[Key.isPause] = .bool(true) }
         let signed = SignedBytes(body: fields.encoded(), context: .placementOrder, signedBy: key)
         return CBOR.array([.bytes(signed.encoded()), .bytes(certificate.encoded)]).encoded()
     }
@@ -196,7 +200,8 @@ extension PlacementOrder {
         let fields: CBORFields
         do {
             fields = try VersionedFields(
-                canonical: body, of: "placement order", keys: Key.domain...Key.subject, later: [Key.origin]
+                canonical: body, of: "placement order", keys: Key.domain...Key.subject,
+                later: [Key.origin, Key.isPause]
             )
             .known
         } catch { throw .unexpected(field: "placement order") }
@@ -207,6 +212,7 @@ extension PlacementOrder {
         self.init(
             domain: domain, issuedAt: WallTime(milliseconds: Int64(milliseconds)),
             subject: try Subject(fields[Key.subject] ?? .null))
+        isPause = fields[Key.isPause] == .bool(true)
         guard case .array(let parts)? = fields[Key.origin], parts.count >= 2, case .text(let host) = parts[0],
             case .map(let pairs) = parts[1]
         else { return }

@@ -108,7 +108,9 @@ extension Schedule {
 
 extension Schedule {
     /// One of the key's texts: `*/5 * * * *` alone, or `at=…`, `zone=…`, `overlap=…`, `late=…`.
-    package mutating func read(_ given: String) throws(ConfigurationError) {
+    ///
+    /// - Parameter key: only `schedule` has `overlap`.
+    package mutating func read(_ given: String, of key: String = "schedule") throws(ConfigurationError) {
         // As word processors have it.
         let text = String(given.map { $0 == "\u{A0}" ? " " : $0 == "–" ? "-" : $0 })
         let parts = text.split(separator: "=", maxSplits: 1).map(String.init)
@@ -121,7 +123,7 @@ extension Schedule {
             zone = try ConfigurationGrammar.timeZone(words[0])
             if words.count == 2 { try take(words[1]) }
         case "zone", "timezone": zone = try ConfigurationGrammar.timeZone(parts[1])
-        case "overlap":
+        case "overlap" where key == "schedule":
             guard let overlap = Overlap(rawValue: parts[1].lowercased()) else {
                 throw ConfigurationError(
                     "overlap: \(parts[1]) isn't known", fix: "write forbid, allow or replace")
@@ -130,8 +132,10 @@ extension Schedule {
         case "late": lateness = try ConfigurationGrammar.duration(parts[1])
         default:
             throw ConfigurationError(
-                "schedule has no \(parts[0])",
-                fix: "write {at: \"0 3 * * *\", zone: Europe/Berlin, overlap: forbid}")
+                "\(key) has no \(parts[0])",
+                fix:
+                    "write {at: \"0 3 * * *\", zone: Europe/Berlin\(key == "schedule" ? ", overlap: forbid" : "")}"
+            )
         }
     }
 

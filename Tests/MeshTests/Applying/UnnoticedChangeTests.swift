@@ -68,6 +68,43 @@ struct UnnoticedChangeTests {
     }
 
     @Test(
+        "a single instance that is to stay available serves on beside its successor, and beside one that fails"
+    )
+    func beside() async throws {
+        try await Mesh.with(Setting.all[0]) { mesh in
+            // Each version is healthy once the test says so.
+            let lines =
+                "available: 1\nhealth: {test: [sh, -c, \"test -e $VERSION\"], interval: 100ms, start-period: 300s}\n"
+            func file(_ version: String, _ command: String) throws -> String {
+                try mesh.write(
+                    "mesh: 1\nworkload: web\ncommand: \(command)\nenvironment: [VERSION=\(version)]\n"
+                        + lines, to: "web.yaml")
+            }
+            func launchers() async throws -> [Int] {
+                try JSON(parsing: try await mesh.host("mesh", "ps", "--json").output)["workloads"].list
+                    .filter { $0["state"].text == "running" }.compactMap { $0["launcher_pid"].number }
+            }
+            try mesh.write("", to: "v1")
+            #expect(try await mesh.host("mesh", "apply", try file("v1", "[sleep, infinity]")).isSuccess)
+            let first = try await launchers()
+            let failed = try await mesh.host("mesh", "apply", try file("v2", "[\"false\"]"))
+            #expect(failed.ending == .exited(1) && failed.error.contains("is back"), "\(failed)")
+            #expect(try await launchers() == first)
+
+            let change = try mesh.start(["mesh", "apply", try file("v3", "[sleep, infinity]")], as: "apply")
+            try await eventually("both") {
+                let all = try await launchers()
+                return all.count == 2 && all.contains(where: first.contains)
+            }
+            try mesh.write("", to: "v3")
+            #expect(try await change.outcome().isSuccess)
+            let last = try await launchers()
+            #expect(last.count == 1 && last != first)
+            #expect(try await mesh.host("mesh", "rm", "web").isSuccess)
+        }
+    }
+
+    @Test(
         "a caller's connections wait while a single instance is replaced, and are refused once it is stopped")
     func single() async throws {
         try await Mesh.with(Setting.all[0]) { mesh in

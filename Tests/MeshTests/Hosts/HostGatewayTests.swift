@@ -81,6 +81,47 @@ struct HostGatewayTests {
             }
             #expect(try await a.type("flows", "web").contains("10.79.0.2"))
             for host in hosts { #expect(try await openers(host) == ["mesh/gateway"]) }
+
+            let other = try b.start(["python3", "-u", "-m", "http.server", "81"], as: "other")
+            try await other.says("Serving")
+            let refused = try await a.mesh("apply", try echo("web", on: a, "publish: [\"81:7000\"]"))
+            #expect(refused.ending == .exited(1) && refused.error.contains("port 81/tcp of b"), "\(refused)")
+            _ = try await other.end()
+            try await eventually("the port that was given up") {
+                try await seen(from: a, at: "10.79.0.2", 81) != ""
+            }
+        }
+    }
+
+    @Test("clients wait while a service moves with its volume")
+    func moved() async throws {
+        try Skip.unlessInstalled("busybox")
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b) = (hosts[0], hosts[1])
+            try await ImageMaker(mesh: a.mesh).add("page", ["sh", "busybox", "sleep"])
+            let server = "trap 'sleep 1; exit' TERM; busybox httpd -f -p 80 -h /data & wait"
+            try await a.type(
+                "apply",
+                try a.config(
+                    "page", "image: page", "command: [sh, -c, \"\(server)\"]", "volumes: [\"data:/data\"]",
+                    "publish: [\"80:80\"]"))
+            try await b.type("join", "--host", "b", try await a.invite("--may-run", "*/*"))
+            let page = ["curl", "-fsS", "-m", "40", "http://10.79.0.1/file"]
+            try await eventually("the page at the new host", within: .seconds(60)) {
+                try await a.start(page.dropLast() + ["http://10.79.0.2/file"], as: "curl").outcome().isSuccess
+            }
+            let client = try b.start(
+                ["sh", "-c", "while \"$@\"; do sleep 0.05; done; echo lost", "sh"] + page, as: "client")
+            try await client.says("from the image")
+            let moved = try await a.start(["mesh", "volume", "move", "data", "b"], as: "move").outcome(
+                within: .seconds(120))
+            #expect(moved.isSuccess, "\(moved)")
+            let before = client.output.count
+            try await eventually("a further answer") {
+                client.output.count > before || client.output.contains("lost")
+            }
+            #expect(!client.output.contains("lost"), "\(client.error)")
+            _ = try await client.end()
         }
     }
 

@@ -6,45 +6,12 @@ import Testing
 
 @Suite(.timeLimit(.minutes(10)))
 struct RegistryTests {
-    /// Debian's own, on loopback.
-    private func registry(_ mesh: Mesh, password: Bool = false) async throws -> (
-        running: Running, name: String
-    ) {
-        try Skip.unlessInstalled("docker-registry", "skopeo", "umoci")
-        let port = try FreePort.next()
-        var lines = [
-            "version: 0.1", "log: {level: error, accesslog: {disabled: true}}",
-            "storage: {filesystem: {rootdirectory: \(mesh.work)/registry}}",
-            "http: {addr: \"127.0.0.1:\(port)\"}",
-        ]
-        if password {
-            // Of anna, with the password `secret`.
-            let entry = "anna:$2b$04$Kn6IPOTsF1AyyRXz6vZ1ZuloEIE41N885QWdS09pYu1yawltLQwge\n"
-            lines.append("auth: {htpasswd: {realm: r, path: \(try mesh.write(entry, to: "passwords"))}}")
-        }
-        let file = try mesh.write(lines.joined(separator: "\n") + "\n", to: "registry-\(port).yml")
-        let running = try mesh.start(["docker-registry", "serve", file], as: "registry")
-        let name = "127.0.0.1:\(port)"
-        try await eventually("the registry to answer: \(running.error)") {
-            try await mesh.host("curl", "-s", "-o", "/dev/null", "http://\(name)/v2/").isSuccess
-        }
-        return (running, name)
-    }
-
-    private func push(_ mesh: Mesh, _ layout: String, _ name: String, _ more: String...) async throws {
-        let pushed = try await mesh.start(
-            ["skopeo", "copy", "--dest-tls-verify=false"] + more + ["oci:\(layout):1", "docker://\(name)"],
-            as: "push"
-        ).outcome()
-        try #require(pushed.isSuccess, "\(pushed)")
-    }
-
     @Test("a launch pulls what isn't there; two at once don't disturb each other", arguments: Setting.pairs)
     func pulls(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            let (_, registry) = try await registry(mesh)
+            let (_, registry) = try await Registry(mesh: mesh).start()
             let layout = try await ImageMaker(mesh: mesh).make("small", config: ["config.cmd=hostname"])
-            try await push(mesh, layout, "\(registry)/shop/small:1", "--format", "v2s2")
+            try await Registry(mesh: mesh).push(layout, "\(registry)/shop/small:1", "--format", "v2s2")
             let launches = try (0..<3).map { number in
                 try mesh.start(
                     [
@@ -72,9 +39,9 @@ struct RegistryTests {
     @Test("a registry's password is asked for, and logins of docker hold here, too", arguments: Setting.one)
     func logins(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            let (_, registry) = try await registry(mesh, password: true)
+            let (_, registry) = try await Registry(mesh: mesh).start(password: true)
             let layout = try await ImageMaker(mesh: mesh).make("small")
-            try await push(mesh, layout, "\(registry)/small:1", "--dest-creds", "anna:secret")
+            try await Registry(mesh: mesh).push(layout, "\(registry)/small:1", "--dest-creds", "anna:secret")
             let name = "\(registry)/small:1"
             let refused = try await mesh.host("mesh", "image", "pull", name)
             #expect(refused.ending == .exited(1) && refused.error.contains("--login USER"), "\(refused)")
@@ -115,9 +82,9 @@ struct RegistryTests {
             let slow = try await mesh.host("mesh", "image", "pull", "--patience", "1", "127.0.0.1:\(port)/x")
             #expect(slow.ending == .exited(1) && slow.error.contains("has sent nothing"), "\(slow)")
             // One whose blobs are cut short on its disk.
-            let (_, registry) = try await registry(mesh)
+            let (_, registry) = try await Registry(mesh: mesh).start()
             let layout = try await maker.make("small")
-            try await push(mesh, layout, "\(registry)/small:1")
+            try await Registry(mesh: mesh).push(layout, "\(registry)/small:1")
             let cut = try await mesh.host(
                 "bash", "-c",
                 "find \(mesh.work)/registry -path '*blobs*' -name data -size +100k -exec truncate -s 100000 {} +"

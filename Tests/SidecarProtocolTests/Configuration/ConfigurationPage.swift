@@ -30,7 +30,7 @@ enum ConfigurationPage {
             switch key.form {
             case .programs: "{\(key.example)}"
             // A line of cron alone is the usual.
-            case .pairs where key.name == "schedule": "\"\(key.example)\""
+            case .pairs where ["schedule", "update"].contains(key.name): "\"\(key.example)\""
             case _ where key.isList: "[\(quoted(key.example))]"
             default: key.example
             }

@@ -11,7 +11,7 @@ enum StandbyImages {
         let store = ImageStore(paths: paths)
         return (compiled?.configuration.images ?? []).compactMap { try? ImageName(parsing: $0.name) }.filter {
             name in
-            wish.images[name].map { $0 != store.image(name)?.digest } ?? false
+            wish.images[name].map { store.image(name, digest: $0) == nil } ?? false
         }
     }
 

@@ -1,0 +1,149 @@
+// `mesh image update`, which a runner starts at the times of `update:`.
+//
+// Theory of operation
+//
+//   The tag's image is fetched by its digest alone. A new order pins it, with the former order as its fallback, as `mesh apply`
+//   would send them. The name goes to the new image only once that has proved itself, so other workloads never get one that failed.
+
+import ArgumentParser
+import Glibc
+import Primitives
+import SidecarProtocol
+
+struct ImageUpdate: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "update", abstract: "Move workloads to the newest images of their tags now.",
+        discussion: """
+            For workloads with update: in their files, which otherwise do so at those times. A new image has to prove itself \
+            as after mesh apply, or the former one comes back.
+
+            Exit codes: 0 all run their newest images; 1 not so.
+            """)
+
+    @OptionGroup var subjects: KeptNames
+    @Flag(name: .customLong("once"), help: "Pass over images that were tried here before.") var isOnce = false
+    @OptionGroup var options: ReportOptions
+
+    func answer() throws -> Answer {
+        guard let runner = try RunnerClient.ofKept(options.place) else {
+            throw Complaint("nothing is kept here", fix: "mesh apply FILE keeps a program running")
+        }
+        var scopes: [WorkloadName: DomainHosts] = [:]
+        var sources: [WorkloadName: String] = [:]
+        let all = [try DomainHosts(runner), DomainHosts(own: runner)].compactMap { $0 }
+        for hosts in all {
+            for work in try hosts.placed().works where work.place.update.isSet {
+                (scopes[work.workload], sources[work.workload]) = (hosts, work.source)
+            }
+        }
+        guard !sources.isEmpty else {
+            throw Complaint("no workload follows a tag", fix: "add update: {at: \"0 4 * * *\"} to its file")
+        }
+        let names = try KeptNames.workloads(subjects.names, among: sources)
+        var outcomes = KeptOutcomes()
+        let store = ImageStore(paths: runner.paths)
+        try store.holding {
+            try PrivateFolder.make(runner.paths.imageUpdatesFolder, in: runner.paths)
+            for hosts in all {
+                var round = UpdateRound(hosts: hosts, isOnce: isOnce)
+                try round.carryOut(names.filter { scopes[$0]?.scope == hosts.scope }, &outcomes)
+            }
+        }
+        try store.clean()
+        return outcomes.answer(json: options.json)
+    }
+}
+
+private struct UpdateRound {
+    let hosts: DomainHosts
+    let isOnce: Bool
+    /// Each tag is asked for once, so that all its workloads get the same image.
+    private var newest: [ImageName: Result<StoredImage, Complaint>] = [:]
+
+    init(hosts: DomainHosts, isOnce: Bool) { (self.hosts, self.isOnce) = (hosts, isOnce) }
+
+    private var paths: MeshPaths { hosts.runner.paths }
+
+    mutating func carryOut(_ names: [WorkloadName], _ outcomes: inout KeptOutcomes) throws {
+        guard !names.isEmpty else { return }
+        try hosts.waitUntilHeard()
+        var fetched: [WorkloadName] = []
+        for name in names {
+            do throws(Complaint) {
+                try fetch(for: name)
+                fetched.append(name)
+                unlink(paths.updateFailureFile(name))
+            } catch {
+                try? KeyFiles.replace(paths.updateFailureFile(name), Array(error.what.utf8))
+                outcomes.fail(name, "isn't updated: \(error.what)", fix: error.fix)
+            }
+        }
+        // Read after the fetching, which may have taken minutes.
+        var specs: [Wish] = []
+        for name in fetched {
+            guard case .run(let old, false, _)? = try hosts.order(of: name)?.subject else {
+                outcomes.add(name, "is stopped")
+                continue
+            }
+            let spec = updated(old)
+            if !spec.images.differs(from: old.images) {
+                outcomes.add(name, "has the newest image")
+            } else if isOnce, tried(name) == Array(spec.images.text.utf8) {
+                outcomes.add(name, "stays as it is, since the newest image was tried before")
+            } else {
+                specs.append(spec)
+            }
+        }
+        try Deployment(updating: specs, hosts).carryOut(&outcomes)
+        for spec in specs { try finish(spec) }
+    }
+
+    private mutating func fetch(for name: WorkloadName) throws(Complaint) {
+        guard hosts.mayOperate(name) else {
+            throw Complaint(
+                "this host has no operator's key for it",
+                fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
+        }
+        let store = ImageStore(paths: paths)
+        for image in try hosts.order(of: name)?.wish?.imageNames ?? [] where image.digest == nil {
+            let result =
+                newest[image]
+                ?? Result { () throws(Complaint) in
+                    try store.bring(ImageSource(of: image), as: image, takesName: false)
+                }
+            newest[image] = result
+            _ = try result.get()
+        }
+    }
+
+    private func updated(_ old: Wish) -> Wish {
+        var (spec, digests) = (old, old.images)
+        for name in old.imageNames {
+            guard case .success(let image)? = newest[name] else { continue }
+            digests[name] = image.digest
+            if old.healthOfImage != nil, name.familiar == old.typed?.image.name {
+                spec.health = image.healthCheck
+            }
+        }
+        (spec.images, spec.statedLaunchVersion) = (digests, nil)
+        spec.orderImages()
+        return spec
+    }
+
+    /// The digests of the last update, whether that has failed, holds, or was rolled back.
+    private func tried(_ name: WorkloadName) -> [UInt8]? {
+        try? FileContent.read(triedFile(name), atMost: Limits.imageDocumentBytesMaximum)
+    }
+
+    private func triedFile(_ name: WorkloadName) -> String {
+        "\(paths.imageUpdatesFolder)/\(name.namespace).\(name.name).tried"
+    }
+
+    private func finish(_ spec: Wish) throws {
+        try KeyFiles.replace(triedFile(spec.workload), Array(spec.images.text.utf8))
+        guard try hosts.order(of: spec.workload)?.wish?.images == spec.images else { return }
+        for name in spec.imageNames {
+            if case .success(let image)? = newest[name] { try ImageStore(paths: paths).give(name, to: image) }
+        }
+    }
+}

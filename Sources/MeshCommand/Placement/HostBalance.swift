@@ -1,0 +1,35 @@
+// How the domain's work is spread over its living hosts, for `mesh hosts`.
+
+import Placement
+import SidecarProtocol
+
+struct HostBalance {
+    /// Empty where this host takes no part in placing work.
+    private let statuses: [HostSheet]
+
+    init(_ paths: MeshPaths) {
+        statuses = ((try? DomainHosts.running(paths)?.all()) ?? []).filter(\.isAlive).map(\.sheet)
+    }
+
+    func instances(on host: String) -> Int? { status(of: host)?.instanceCount }
+
+    /// Nil unless it is acute.
+    func pressure(on host: String) -> HostPressure.Cause? {
+        status(of: host)?.details.pressure.flatMap { $0.isAcute ? $0.cause : nil }
+    }
+
+    /// `3`, `0, drained`, `1, disk nearly full`.
+    func text(of host: String) -> String {
+        guard let status = status(of: host) else { return "-" }
+        let trouble = pressure(on: host).map { $0 == .disk ? "disk nearly full" : "memory under pressure" }
+        return ["\(status.instanceCount)", status.duty == .open ? nil : status.duty.rawValue, trouble]
+            .compactMap { $0 }.joined(separator: ", ")
+    }
+
+    private func status(of host: String) -> HostSheet? { statuses.first { $0.host == host } }
+}
+
+extension HostSheet {
+    /// Without mesh's own.
+    var instanceCount: Int { claims.keys.count { $0.workload.namespace != "mesh" } }
+}

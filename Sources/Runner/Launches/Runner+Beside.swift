@@ -1,0 +1,73 @@
+// A changed single instance starts beside its predecessor on this host, unless two must not run (`Keeper+Predecessors`).
+
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+extension Runner {
+    /// Frees a slot for another version where its instance may serve on meanwhile.
+    ///
+    /// - Returns: true where that version was the predecessor's, which has the slot again.
+    func makeWay(
+        in slot: Slot, for wish: Wish, by placement: Keeper.Placement, _ placing: Placing,
+        at now: MonotonicTime
+    ) throws(RunnerFailure) -> Bool {
+        guard slot.number == 0, let entry = keeper.kept[slot], entry.placement.scope == placement.scope,
+            let spare = keeper.freeExtra(of: slot.workload)
+        else { return false }
+        guard let predecessor = keeper.predecessor(of: slot.workload) else {
+            if entry.isRunning, entry.isReady, entry.standing?.state != .unhealthy,
+                placing.placer.hasRoomBeside(slot.workload), mayRun(wish, beside: entry.wish),
+                move(slot, to: spare)
+            {
+                log("\(slot) serves on while its next version starts")
+            }
+            return false
+        }
+        guard predecessor.placement.version == placement.version else {
+            if !mayRun(wish, beside: predecessor.wish) { end(predecessor, isStop: false, at: now) }
+            return false
+        }
+        guard move(slot, to: spare), let failed = keeper.kept[spare] else { return false }
+        end(failed, isStop: false, at: now)
+        guard move(predecessor.slot, to: slot) else { return false }
+        try store(wish, as: slot.number, by: placement)
+        carryOut(keeper.update(slot, to: wish, by: placement, at: now))
+        return true
+    }
+
+    private func mayRun(_ new: Wish, beside old: Wish) -> Bool {
+        let paths = files.paths
+        guard [old, new].allSatisfy({ $0.mayRunTwice && !$0.writesVolumes(paths) }) else { return false }
+        // A program of the host may have any of its files to itself, which only its config can rule out.
+        if old.imageNames.isEmpty || !old.programs.isEmpty { return new.place.budget?.spared(of: 1) == 0 }
+        // With the same image the next start takes over the files that this one has changed.
+        let next = Set(new.imageNames.compactMap { new.images[$0] })
+        return old.imageNames.allSatisfy { name in
+            old.storedImage(name, paths).map { !next.contains($0.digest) } ?? false
+        }
+    }
+
+    /// Gives an instance another number, with its files. Its program doesn't notice.
+    private func move(_ slot: Slot, to other: Slot) -> Bool {
+        let name = slot.workload
+        guard reloads[slot] == nil,
+            rename(files.at(slot.number).folder(name), files.at(other.number).folder(name)) == 0
+        else { return false }
+        let changes = files.paths.keptChangesFolder(name)
+        rename("\(changes)/\(slot.number)", "\(changes)/\(other.number)")
+        keeper.renumber(slot, to: other)
+        follow(slot, to: other)
+        return true
+    }
+}
+
+extension Wish {
+    /// Whether its config lets two instances share a host for a moment.
+    fileprivate var mayRunTwice: Bool {
+        guard let typed, !IdentityPattern.meshOwn.matches(workload) else { return false }
+        return !place.endsFirst && !place.isExclusive && !schedule.isSet && typed.publish.isEmpty
+            && typed.listen.isEmpty && typed.sockets.isEmpty && place.data == DataSettings()
+    }
+}

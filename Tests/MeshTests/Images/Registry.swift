@@ -1,0 +1,45 @@
+// Debian's registry of images, on loopback.
+
+import Foundation
+import Testing
+
+struct Registry {
+    let mesh: Mesh
+    /// The words by which a command gets into the network whose loopback is meant.
+    var entry: [String] = []
+
+    func start(password: Bool = false) async throws -> (
+        running: Running, name: String
+    ) {
+        try Skip.unlessInstalled("docker-registry", "skopeo", "umoci")
+        let port = try FreePort.next()
+        var lines = [
+            "version: 0.1", "log: {level: error, accesslog: {disabled: true}}",
+            "storage: {filesystem: {rootdirectory: \(mesh.work)/registry}}",
+            "http: {addr: \"127.0.0.1:\(port)\"}",
+        ]
+        if password {
+            // Of anna, with the password `secret`.
+            let user = "anna:$2b$04$Kn6IPOTsF1AyyRXz6vZ1ZuloEIE41N885QWdS09pYu1yawltLQwge\n"
+            lines.append("auth: {htpasswd: {realm: r, path: \(try mesh.write(user, to: "passwords"))}}")
+        }
+        let file = try mesh.write(lines.joined(separator: "\n") + "\n", to: "registry-\(port).yml")
+        let running = try mesh.start(entry + ["docker-registry", "serve", file], as: "registry")
+        let name = "127.0.0.1:\(port)"
+        try await eventually("the registry to answer: \(running.error)") {
+            try await mesh.start(entry + ["curl", "-s", "-o", "/dev/null", "http://\(name)/v2/"], as: "curl")
+                .outcome().isSuccess
+        }
+        return (running, name)
+    }
+
+    func push(_ layout: String, _ name: String, _ more: String...) async throws {
+        let pushed = try await mesh.start(
+            entry + ["skopeo", "copy", "--dest-tls-verify=false"] + more + [
+                "oci:\(layout):1", "docker://\(name)",
+            ],
+            as: "push"
+        ).outcome()
+        try #require(pushed.isSuccess, "\(pushed)")
+    }
+}
