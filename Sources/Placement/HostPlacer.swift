@@ -256,6 +256,8 @@ extension Limits {
     package static let heartbeatsPerSecond: UInt64 = 100
     /// A host that says nothing for so long is taken for dead. What a cut of 2 s has held up mostly comes in time.
     package static let hostSilenceSpan = MonotonicTime.Span.milliseconds(3_250)
+    /// For so long after a host was taken for dead by a short silence, it may be silent for twice as long.
+    static let unsteadySpan = MonotonicTime.Span.seconds(600)
     /// What hosts that are known from the disk have to be heard, after this one has begun.
     package static let returnSpan = MonotonicTime.Span.seconds(8)
     /// Whoever hasn't looked for so long was asleep, and not the others.

@@ -13,6 +13,10 @@ struct Knowledge: Sendable {
         var beats = 0
         /// What its instances use, by its last heartbeat.
         var usages: [Slot: InstanceScaler.Usage] = [:]
+        /// When a short silence ended last for which it was taken for dead, or would have been.
+        var falseAlarmAt: MonotonicTime?
+        /// Whether it has begun anew since its last heartbeat, so that its silence was no false alarm.
+        var hasRestarted = false
     }
 
     private(set) var hosts: [String: KnownHost] = [:]
@@ -75,6 +79,10 @@ struct Knowledge: Sendable {
         }
         guard other.isLater(than: known.sheet) else { return }
         hosts[other.host]?.sheet = other
+        if other.begun != known.sheet.begun {
+            hosts[other.host]?.falseAlarmAt = nil
+            hosts[other.host]?.hasRestarted = true
+        }
         index(known.sheet, other)
     }
 
@@ -120,8 +128,20 @@ struct Knowledge: Sendable {
         hosts[host]?.beat = beat
         hosts[host]?.heardAt = now
         hosts[host]?.beats += 1
+        hosts[host]?.hasRestarted = false
         if known.beats + 1 == Knowledge.surelyLiving { noteServing(known.sheet) }
-        return known.beats == 0 || now - known.heardAt >= paced(Limits.hostSilenceSpan)
+        let (silence, usual) = (now - known.heardAt, paced(Limits.hostSilenceSpan))
+        if known.beats > 0, !known.hasRestarted, silence >= usual, silence < usual * 2 {
+            hosts[host]?.falseAlarmAt = now
+        }
+        return known.beats == 0 || now >= deadline(of: known)
+    }
+
+    /// When it is taken for dead unless it speaks. After a false alarm it has twice the time, so that a link that fails
+    /// again and again starts programs once, and not each time.
+    private func deadline(of known: KnownHost) -> MonotonicTime {
+        let isUnsteady = known.falseAlarmAt.map { known.heardAt - $0 < Limits.unsteadySpan } ?? false
+        return known.heardAt + paced(Limits.hostSilenceSpan) * (isUnsteady ? 2 : 1)
     }
 
     private static let surelyLiving = 3
@@ -134,7 +154,7 @@ struct Knowledge: Sendable {
 
     func isAlive(_ host: String, at now: MonotonicTime) -> Bool {
         guard let known = hosts[host] else { return false }
-        return now - known.heardAt < paced(Limits.hostSilenceSpan)
+        return now < deadline(of: known)
     }
 
     /// Whether this host knows of others, and has yet to hear any of them.
@@ -146,7 +166,7 @@ struct Knowledge: Sendable {
     /// When the next of the living is taken for dead, if it says nothing.
     var nextSilence: MonotonicTime? {
         let next: MonotonicTime? = living.reduce(nil) { next, name in
-            .earlier(next, hosts[name].map { $0.heardAt + paced(Limits.hostSilenceSpan) })
+            .earlier(next, hosts[name].map(deadline))
         }
         return absent.reduce(next) { next, name in
             .earlier(next, hosts[name].map { $0.heardAt + paced(Limits.returnSpan) })

@@ -75,6 +75,30 @@ import Testing
         #expect(counts("web", world) == [1, 1])
     }
 
+    @Test(
+        "a link that fails for just too long starts programs the first time alone, and a death is still noticed"
+    )
+    func falseAlarms() throws {
+        var world = world(2, seed: 1)
+        world.run(for: .seconds(1))
+        world.apply(try wish("web", 2), on: 0)
+        for _ in 0..<20 {
+            world.run(for: .seconds(5))
+            world.cut([0, 1])
+            world.run(for: .seconds(4))
+            world.heal()
+        }
+        world.run(for: .seconds(5))
+        #expect(world.tally.starts == 4 && counts("web", world) == [1, 1], "\(world.tally)")
+        var later = world
+        world.crash(1)
+        world.run(for: .seconds(7))
+        later.run(for: .seconds(600))
+        later.crash(1)
+        later.run(for: .seconds(4))
+        #expect(counts("web", world)[0] == 2 && counts("web", later)[0] == 2)
+    }
+
     @Test("an instance serves on until its host has the image of the new version")
     func images() throws {
         var world = world(1, seed: 1)
