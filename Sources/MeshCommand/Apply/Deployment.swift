@@ -201,8 +201,9 @@ struct Deployment {
             return outcomes.fail(
                 step.name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))
         }
-        // The version has proved itself, which a later order tells all hosts.
-        if step.fallback != nil, let last = try hosts.order(of: step.name),
+        // The version has proved itself, which a later order tells all hosts. On this host alone it would run a job again.
+        let isOver = step.scope == .host && instances.contains { $0.claim.standing == .completed }
+        if step.fallback != nil, !isOver, let last = try hosts.order(of: step.name),
             last.version == step.wish.version(turn: step.turn)
         {
             try hosts.send(last.subject)
