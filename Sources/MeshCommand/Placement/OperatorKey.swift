@@ -84,12 +84,13 @@ struct OperatorKey {
     }
 
     /// The same order in the place of one that another key has signed, and no later than that takes.
-    func order(_ subject: PlacementOrder.Subject, after former: WallTime) -> [UInt8] {
+    func order(_ subject: PlacementOrder.Subject, after former: WallTime, isPause: Bool = false) -> [UInt8] {
         let root = bundle.root(of: certificate)
         let time = max(
             former + .milliseconds(1), certificate.notBefore, root?.notBefore ?? certificate.notBefore)
-        return PlacementOrder(domain: bundle.id, issuedAt: time, subject: subject)
-            .signed(by: key, certificate: certificate)
+        var order = PlacementOrder(domain: bundle.id, issuedAt: time, subject: subject)
+        order.isPause = isPause
+        return order.signed(by: key, certificate: certificate)
     }
 }
 

@@ -15,7 +15,8 @@ struct MoveStop {
         for member in group.members where !member.isStopped {
             let now = KeyFiles.exactNow()
             let last = max(now, try hosts.order(of: member.wish.workload)?.fallbackTime ?? now)
-            stops.append(key.order(.run(member.wish, isStopped: true, turn: member.turn), after: last))
+            stops.append(
+                key.order(.run(member.wish, isStopped: true, turn: member.turn), after: last, isPause: true))
             // The number of the stop's fallback, which every later order passes.
             resumptions.append(
                 key.order(
