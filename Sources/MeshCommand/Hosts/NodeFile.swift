@@ -40,8 +40,14 @@ enum NodeFile {
                 fix: "put these lines into it, and try again: "
                     + lists(new).map { line($0.name, $0.entries) }.joined(separator: "; "), exitCode: 2)
         }
+        try write(Array(text.utf8), to: file)
+    }
+
+    /// It holds no secret, and a node for all users runs as a user of its own.
+    static func write(_ bytes: [UInt8], to file: String) throws(Complaint) {
         try KeyFiles.makeFolder(String(file[..<(file.lastIndex(of: "/") ?? file.startIndex)]))
-        try KeyFiles.replace(file, Array(text.utf8))
+        try KeyFiles.replace(file, bytes)
+        chmod(file, 0o644)
     }
 
     private static func lists(_ configuration: NodeConfiguration) -> [(name: String, entries: [String])] {

@@ -7,14 +7,14 @@ struct NodeUnit {
     private let unit = ServiceUnit("mesh-node.service")
 
     /// Starts the unit, where it is installed and the node is its.
-    func start() -> Bool { isUsable && unit.control(["--quiet", "start", unit.name]) }
+    func start() -> Bool { isShared || isUsable && unit.control(["--quiet", "start", unit.name]) }
 
     /// Has it started after each reboot, as far as this user may.
     ///
     /// - Returns: what is left to be typed, and by whom; nil where nothing is.
     func enable() -> String? {
         // A node of other folders is somebody's trial.
-        guard !hasOwnFolders else { return nil }
+        guard !hasOwnFolders, !isShared else { return nil }
         guard access("/run/systemd/system", F_OK) == 0 else {
             return "after a reboot, have this host's start run: mesh-node"
         }
@@ -33,6 +33,9 @@ struct NodeUnit {
         guard !unit.isRoot, !unit.lingers else { return nil }
         return "for this host's node to be there after a reboot, as root: loginctl enable-linger \(unit.user)"
     }
+
+    /// The node for all users has a unit of its own, which starts it again by itself, and which this unit would end.
+    private var isShared: Bool { !hasOwnFolders && FileStatus(MeshPaths.systemNodeFolder)?.owner ?? 0 != 0 }
 
     private var isUsable: Bool {
         let session = getenv("XDG_RUNTIME_DIR").map { String(cString: $0) } ?? ""

@@ -64,5 +64,7 @@ enum DomainChange {
             }
         }
         unlink(paths.requestedKeyFile)
+        // The node for all users has started again meanwhile. Its next start lets them read the new bundle.
+        if paths.domain != paths.state { endNode(paths) }
     }
 }
