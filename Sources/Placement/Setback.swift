@@ -1,4 +1,4 @@
-// An order that no longer holds, though no operator has taken it back. The host that knows why says so in its status, until the
+// An order that no longer holds, or not everywhere, though no operator has taken it back. The host that knows why says so in its status, until the
 // workload's next change.
 
 import Primitives
@@ -14,6 +14,10 @@ package struct Setback: Hashable, Sendable {
         case overridden(by: String)
         /// It holds still, but this host couldn't look for a newer image.
         case notUpdated(String)
+        /// A host has signed it that was removed meanwhile. Only the hosts that had it by then follow it.
+        case orphaned
+        /// The same, and the order that the other hosts had is back.
+        case undone
     }
 
     package var workload: WorkloadName
@@ -26,7 +30,12 @@ package struct Setback: Hashable, Sendable {
     }
 
     /// Whether another order holds in its place.
-    package var hasReplaced: Bool { if case .notUpdated = cause { false } else { true } }
+    package var hasReplaced: Bool {
+        switch cause {
+        case .notUpdated, .orphaned: false
+        case .ended, .unhealthy, .overridden, .undone: true
+        }
+    }
 }
 
 extension Setback {
@@ -37,6 +46,8 @@ extension Setback {
             case .unhealthy(let text): (1, text)
             case .overridden(let host): (2, host)
             case .notUpdated(let text): (3, text)
+            case .orphaned: (4, "")
+            case .undone: (5, "")
             }
         return .array([Slot(workload).item, .unsigned(version), .unsigned(kind), .text(text)])
     }
@@ -44,12 +55,12 @@ extension Setback {
     /// Nil for one that this release can't read.
     init?(_ item: CBOR) {
         guard case .array(let parts) = item, parts.count >= 4, let slot = try? Slot(parts[0]),
-            case .unsigned(let version) = parts[1], case .unsigned(let kind) = parts[2], kind <= 3,
+            case .unsigned(let version) = parts[1], case .unsigned(let kind) = parts[2], kind <= 5,
             case .text(let text) = parts[3]
         else { return nil }
         self.init(
             slot.workload, version: version,
-            [.ended(text), .unhealthy(text), .overridden(by: text), .notUpdated(text)][Int(kind)])
+            [.ended(text), .unhealthy(text), .overridden(by: text), .notUpdated(text), .orphaned, .undone][Int(kind)])
     }
 }
 

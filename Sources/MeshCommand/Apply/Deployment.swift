@@ -121,10 +121,12 @@ struct Deployment {
             try ExclusiveHome.settle(&workload.wish, former: old, domain)
         }
         let change = WishChange(from: old, to: workload, trustDomain: trustDomain)
+        let isOrphan =
+            try scope == .domain && hosts[scope]?.orphans().contains(workload.wish.workload) == true
         var step = Step(
             scope: scope, wish: workload.spec(continuing: change.needsStart ? nil : old), turn: turn,
             change: change,
-            isSame: change == .none && !isStopped && old?.place == workload.wish.place)
+            isSame: change == .none && !isStopped && !isOrphan && old?.place == workload.wish.place)
         if let old, change.needsStart, !step.isDoor { step.fallback = try fallback(of: step, to: old) }
         return step
     }

@@ -8,7 +8,10 @@ enum PolicyChecks {
         do throws(Complaint) {
             let held = try HeldPolicy.all(paths)
             let instances = try Instance.all(in: paths)
-            let own = [PolicyChecks.held(held.first)] + (held.count > 1 ? [apart(held)] : []) + key(paths)
+            let standing = held.standing
+            let own =
+                [PolicyChecks.held(standing.first)] + (standing.count > 1 ? [apart(standing)] : [])
+                + key(paths)
             return own + instances.compactMap { sidecar($0, held) }
         } catch {
             return [.bad("policy", error.what, fix: error.fix)]

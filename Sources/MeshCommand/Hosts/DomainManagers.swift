@@ -28,6 +28,12 @@ struct DomainManagers {
             || files.hasRootKey && !roster.removals.contains { $0.hostKeyID == ownKeyID }
     }
 
+    var isRemoved: Bool {
+        roster.removals.contains { $0.hostKeyID == ownKeyID } || ownKeyID.map(revoked.contains) == true
+    }
+
+    static let comeback = "it comes back by a new code of mesh invite on a manager, and mesh join --leave"
+
     var isStandby: Bool { roster.standbys.contains { $0.hostKeyID == ownKeyID } }
 
     /// This host's own takeover, where it has made one.
@@ -84,9 +90,7 @@ struct DomainManagers {
 
     /// For a host that is no manager.
     var advice: String {
-        if roster.removals.contains(where: { $0.hostKeyID == ownKeyID }) {
-            return "this host was removed: it comes back by a new code, and mesh join --leave"
-        }
+        if isRemoved { return "this host was removed; \(DomainManagers.comeback)" }
         if let wayOut { return wayOut }
         let names = hosts.filter { $0.isHere && manages($0) }.map(\.name)
         guard names.isEmpty else { return "do it on \(names.joined(separator: " or "))" }

@@ -8,7 +8,8 @@ struct HostsBackup: Verb {
         commandName: "backup", abstract: "Write this host into one encrypted file.",
         discussion: """
             Its keys, node.yaml, orders, policy, states, volumes and images; no logs and no records. mesh hosts restore \
-            makes the host again from it. A database that runs writes meanwhile: stop it first, or have it back itself up.
+            makes the host again from it. Programs that write to volumes pause for less than a second, so that a database starts from \
+            the backup.
 
             Exit codes: 0 written; 1 not so, and a file of that name is as it was.
             """)
@@ -24,7 +25,7 @@ struct HostsBackup: Verb {
     private static let leftOut = [
         "./logs", "./records", "./run", "./user", "*.log", "*.log.[0-9]", "*.replaced-*", "./.restoring",
         "./kept/mesh/hosts", "./kept/mesh/images-*", "./orders/host/*+mesh+hosts",
-        "./orders/host/*+mesh+images-*",
+        "./orders/host/*+mesh+images-*", "./replaced", "./volumes/.snapshots/backup-*",
     ]
 
     func answer() throws -> Answer {
@@ -34,19 +35,19 @@ struct HostsBackup: Verb {
         let sealed = try SealedFile(creating: draft, passphrase: try passphrase.read(isNew: true))
         defer { unlink(draft) }
         try sealed.write(label.encoded())
-        let run = try InsideRun.run(
-            words(paths),
-            through: ToolRun.Pipe(STDOUT_FILENO) { (pipe) throws(Complaint) in
-                while case let piece = SealedFile.read(pipe, PassphraseSeal.pieceBytesMaximum), !piece.isEmpty
-                {
-                    try sealed.write(piece)
-                }
-            })
-        // With 1, tar says that a file has changed meanwhile.
-        guard run.hasSucceeded || run.status >> 8 == 1 else {
-            throw Complaint(
-                "\(paths.state) can't be read: \(ImageTrouble.lastWords(run.complaints))",
-                fix: "do it as the user of that folder")
+        let groups = HostsBackup.volumesInUse(paths)
+        var doubts: [String] = []
+        if try pack(words(paths, besides: groups.flatMap { $0 }), into: sealed).contains("./volumes/") {
+            doubts.append("files of volumes changed meanwhile")
+        }
+        // Each is a further archive behind the first.
+        for volumes in groups {
+            let moment = VolumeMoment(of: volumes, paths)
+            let place = "--transform=s,^,./volumes/\(volumes[0].namespace)/,S"
+            try pack([place, "--directory", moment.folder, "--"] + volumes.map(\.name), into: sealed)
+            if let doubt = moment.doubt {
+                doubts.append("a database may not start from \(volumes[0].title): \(doubt)")
+            }
         }
         try sealed.write([])
         try KeyFiles.move(draft, file)
@@ -58,19 +59,52 @@ struct HostsBackup: Verb {
             "host \(label.host) is in \(file), \(Amount.bytes(size)); keep it and its passphrase elsewhere"
         return Answer(
             text: (options.json ? "\(facts)" : Table.visible(text)) + "\n",
-            warning: run.complaints.contains("./volumes/")
-                ? "mesh: files of volumes changed meanwhile; stop what writes them first\n" : "")
+            warning: doubts.map { Table.visible("mesh: \($0); stop what writes them first") + "\n" }.joined())
     }
 
-    private func words(_ paths: MeshPaths) -> [String] {
+    /// Volumes that programs write to now; those of one program are together.
+    private static func volumesInUse(_ paths: MeshPaths) -> [[KeptVolume]] {
+        var groups: [(launches: Set<pid_t>, volumes: [KeptVolume])] = []
+        for volume in KeptVolume.all(in: paths) {
+            let launches = Set(VolumeWriters(of: [volume.title], in: paths).launches)
+            guard !launches.isEmpty else { continue }
+            let joined = groups.filter { !$0.launches.isDisjoint(with: launches) }
+            groups.removeAll { !$0.launches.isDisjoint(with: launches) }
+            groups.append((launches.union(joined.flatMap(\.launches)), joined.flatMap(\.volumes) + [volume]))
+        }
+        return groups.map(\.volumes)
+    }
+
+    /// - Returns: tar's complaints.
+    @discardableResult
+    private func pack(_ words: [String], into sealed: SealedFile) throws -> String {
+        let run = try InsideRun.run(
+            ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs", "--file", "-"] + words,
+            through: ToolRun.Pipe(STDOUT_FILENO) { (pipe) throws(Complaint) in
+                while case let piece = SealedFile.read(pipe, PassphraseSeal.pieceBytesMaximum), !piece.isEmpty
+                {
+                    try sealed.write(piece)
+                }
+            })
+        // With 1, tar says that a file has changed meanwhile.
+        guard run.hasSucceeded || run.status >> 8 == 1 else {
+            throw Complaint(
+                "\(options.place.paths.state) can't be read: \(ImageTrouble.lastWords(run.complaints))",
+                fix: "do it as the user of that folder")
+        }
+        return run.complaints
+    }
+
+    private func words(_ paths: MeshPaths, besides volumes: [KeptVolume]) -> [String] {
         // Open invitations stay with the original.
         let invitations = ["issuer", "node", "system/issuer", "system/node"].map { "./\($0)/invitations" }
-        let names = HostsBackup.leftOut + invitations + (withoutImages ? ["./images"] : [])
+        let names =
+            HostsBackup.leftOut + invitations + (withoutImages ? ["./images"] : [])
+            + volumes.map { "./volumes/\($0.title)" }
         // A volume may hold files of any name, so patterns count at the top alone.
         let patterns = names.flatMap { $0.hasPrefix("./") ? [$0] : ["./" + $0, "./system/" + $0] }
-        return ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs", "--anchored"]
-            + ["--no-wildcards-match-slash"] + patterns.map { "--exclude=" + $0 }
-            + ["--file", "-", "--directory", paths.state, "."]
+        return ["--anchored", "--no-wildcards-match-slash"] + patterns.map { "--exclude=" + $0 }
+            + ["--directory", paths.state, "."]
     }
 
     private static func label(_ paths: MeshPaths) throws(Complaint) -> BackupLabel {

@@ -13,7 +13,8 @@ struct HostsRestore: Verb {
         commandName: "restore", abstract: "Make this machine the host that mesh hosts backup has written.",
         discussion: """
             The machine may have another address. It gets the host's name, keys and data, and starts what that kept. The \
-            command refuses while the original answers at one of its addresses. Never start the original again.
+            command refuses while the original answers at one of its addresses. An original that starts later ends its work \
+            as soon as it hears of this one.
 
             Exit codes: 0 restored; 1 not so, and nothing has changed here, or restored and not connected yet.
             """)
@@ -38,6 +39,7 @@ struct HostsRestore: Verb {
         defer { _ = try? InsideRun.run(["rm", "-rf", "--", draft]) }
         try unpack(sealed, into: draft)
         let aside = try replace(from: draft, paths)
+        try HostsRestore.noteRestoration(after: label, paths)
         var notes = aside.map { ["what was here is in \($0)"] } ?? []
         notes += try HostsRestore.writeNodeFile(label, paths)
 
@@ -119,13 +121,21 @@ struct HostsRestore: Verb {
         return FileStatus(aside) == nil ? nil : aside
     }
 
+    /// It is later than the backup, and than the restoration that the backup has, whatever this machine's clock says.
+    private static func noteRestoration(after label: BackupLabel, _ paths: MeshPaths) throws(Complaint) {
+        let issuer = SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile))
+        let former =
+            OriginalHost.restoration(in: paths.restoredFile, of: issuer.publicKey)?.time ?? label.made
+        let time = max(KeyFiles.exactNow(), former + .milliseconds(1))
+        try KeyFiles.replace(paths.restoredFile, HostRestoration(at: time, signedBy: issuer).encoded)
+    }
+
     /// The node listens at all addresses of this machine, where it was bound to one of the original's.
     private static func writeNodeFile(_ label: BackupLabel, _ paths: MeshPaths) throws(Complaint) -> [String]
     {
         guard !label.nodeFile.isEmpty else { return [] }
         let file = paths.nodeConfigurationFile
-        if FileStatus(paths.config) == nil { try KeyFiles.makeFolder(paths.config) }
-        try KeyFiles.replace(file, label.nodeFile)
+        try NodeFile.write(label.nodeFile, to: file)
         let old = try NodeFile.configuration(file)
         var new = old
         new.listen = []
@@ -137,7 +147,7 @@ struct HostsRestore: Verb {
         }
         if new != old {
             let text = NodeFile.changed(String(decoding: label.nodeFile, as: UTF8.self), from: old, to: new)
-            try KeyFiles.replace(file, Array(text.utf8))
+            try NodeFile.write(Array(text.utf8), to: file)
         }
         return old.advertise.isEmpty ? [] : ["look whether advertise in \(file) is right for this machine"]
     }
@@ -149,7 +159,7 @@ struct HostsRestore: Verb {
             "connected": .bool(isLinked),
         ])
         let lines =
-            ["this machine is \(label.host) in \(domain), as of \(made); never start the original again"]
+            ["this machine is \(label.host) in \(domain), as of \(made)"]
             + notes
         let warning =
             "mesh: no other host answers yet; if \(label.host) was removed meanwhile, or its certificate has ended, it comes"

@@ -9,6 +9,7 @@ enum OperatingHosts {
     /// - Parameter verb: by which a key is made here, and signed where the root is.
     static func advice(_ paths: MeshPaths, or verb: String) -> String {
         let domain = try? DomainManagers(paths)
+        if let domain, domain.isRemoved { return domain.advice }
         let able = (domain?.hosts ?? []).filter {
             !$0.isOwn && ($0.mayOperate || domain?.manages($0) == true)
         }
@@ -25,7 +26,13 @@ enum OperatingHosts {
 
     /// Nothing for a domain of one host.
     static func findings(_ paths: MeshPaths) -> [Finding] {
+        guard !OriginalHost.isReplaced(paths) else {
+            return [.bad("host", HostRestoration.refusal.what, fix: HostRestoration.refusal.fix)]
+        }
         guard let domain = try? DomainManagers(paths) else { return [] }
+        guard !domain.isRemoved else {
+            return [.bad("host", "this host was removed", fix: DomainManagers.comeback)]
+        }
         if let wayOut = domain.wayOut {
             return [
                 .note("managers", "no manager answers: nobody can invite, or renew certificates", fix: wayOut)

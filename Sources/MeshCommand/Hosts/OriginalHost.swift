@@ -22,6 +22,19 @@ enum OriginalHost {
         return nil
     }
 
+    static func restoration(in file: String, of issuer: SigningPublicKey) -> HostRestoration? {
+        guard FileStatus(file) != nil,
+            let bytes = try? FileContent.read(file, atMost: HostRestoration.bytesMaximum)
+        else { return nil }
+        return HostRestoration(canonical: bytes, of: issuer)
+    }
+
+    /// Whether this machine is an original that has stood down.
+    static func isReplaced(_ paths: MeshPaths) -> Bool {
+        guard let issuer = (try? TrustFiles(paths))?.issuer else { return false }
+        return restoration(in: paths.replacedFile, of: issuer.signingKey) != nil
+    }
+
     private static func answers(at endpoint: Endpoint, _ credential: Credential, _ ephemeral: X25519KeyPair)
         -> Bool
     {

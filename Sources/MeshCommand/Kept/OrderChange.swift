@@ -23,8 +23,11 @@ enum OrderChange {
             try? domain?.waitUntilHeard()
         }
         let works = try domain?.placed().works ?? []
-        let sources = Dictionary((works + ownWorks).map { ($0.workload, $0.source) }) { $1 }
-        let (ownNames, names) = (Set(ownWorks.map(\.workload)), Set(works.map(\.workload)))
+        let orphans = try self == .remove ? domain?.orphans() ?? [] : []
+        let sources = Dictionary(
+            orphans.map { ($0, "") } + (works + ownWorks).map { ($0.workload, $0.source) }
+        ) { $1 }
+        let (ownNames, names) = (Set(ownWorks.map(\.workload)), orphans.union(works.map(\.workload)))
         // The last of them go on where the domain runs them.
         var (alone, placed, left): ([WorkloadName], [WorkloadName], [WorkloadName]) = ([], [], [])
         for text in subjects.names {
@@ -66,7 +69,9 @@ enum OrderChange {
         _ names: [WorkloadName], _ hosts: DomainHosts, isGroup: Bool = false, _ outcomes: inout KeptOutcomes
     ) throws {
         let specs = try names.compactMap { try hosts.order(of: $0)?.wish }
-        var sent: [WorkloadName] = []
+        // This host has no order about an orphan of other hosts.
+        var sent = self == .remove ? names.filter { !specs.map(\.workload).contains($0) } : []
+        for name in sent { try hosts.send(.remove(name)) }
         for name in Need.sorted(specs, by: { $0 }).map(\.workload) {
             if try self == .rollback ? goBack(name, hosts) : send(name, hosts) {
                 sent.append(name)

@@ -73,6 +73,13 @@ struct DomainHosts {
         return try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
     }
 
+    /// Workloads that some hosts run by an order of a removed host.
+    func orphans() throws(Complaint) -> Set<WorkloadName> {
+        Set(
+            try all().filter(\.isAlive).flatMap(\.sheet.setbacks).filter { $0.cause == .orphaned }.map(
+                \.workload))
+    }
+
     /// - Parameter fallback: holds in its place should its version fail before it has proved itself.
     func send(_ subject: PlacementOrder.Subject, fallback: PlacementOrder.Subject? = nil) throws(Complaint) {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: KeyFiles.exactNow(), subject: subject)

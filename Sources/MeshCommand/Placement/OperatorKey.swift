@@ -84,13 +84,15 @@ struct OperatorKey {
     }
 
     /// The same order in the place of one that another key has signed, and no later than that takes.
+    func signedAnew(_ order: PlacementOrder) -> [UInt8] {
+        order.signedAnew(by: key, certificate: certificate, in: bundle)
+    }
+
+    /// An order with the next number after this one.
     func order(_ subject: PlacementOrder.Subject, after former: WallTime, isPause: Bool = false) -> [UInt8] {
-        let root = bundle.root(of: certificate)
-        let time = max(
-            former + .milliseconds(1), certificate.notBefore, root?.notBefore ?? certificate.notBefore)
-        var order = PlacementOrder(domain: bundle.id, issuedAt: time, subject: subject)
+        var order = PlacementOrder(domain: bundle.id, issuedAt: former, subject: subject)
         order.isPause = isPause
-        return order.signed(by: key, certificate: certificate)
+        return signedAnew(order)
     }
 }
 

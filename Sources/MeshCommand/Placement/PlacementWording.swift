@@ -68,6 +68,9 @@ extension Setback {
         case .overridden(let other):
             "was changed \(place)and on \(other) at the same time; the change of \(other) holds"
         case .notUpdated(let reason): "\(place)couldn't be updated: \(reason)"
+        case .undone: "was changed \(place)by a host that was removed meanwhile; that change is undone"
+        case .orphaned:
+            "holds \(place)by an order of a host that was removed meanwhile; apply it again, or end it by mesh rm"
         }
     }
 }

@@ -6,7 +6,7 @@ import SidecarProtocol
 
 enum HeldPolicy {
     /// Nil where the domain has none yet. Its signature is checked, as every reader does.
-    static func read(_ paths: MeshPaths) throws(Complaint) -> SignedPolicy? { try all(paths).first }
+    static func read(_ paths: MeshPaths) throws(Complaint) -> SignedPolicy? { try all(paths).standing.first }
 
     /// Also those that stand beside it, since they were signed on hosts that hadn't heard of each other.
     static func all(_ paths: MeshPaths) throws(Complaint) -> [SignedPolicy] {
@@ -39,13 +39,12 @@ enum HeldPolicy {
     /// Of issuers, operators and policy keys. What can't be read revokes nothing: whoever follows what is signed here
     /// decides by its own.
     static func revokedKeyIDs(_ paths: MeshPaths) -> Set<[UInt8]> {
-        paths.policyFiles.reduce(into: []) { revoked, path in
+        paths.policyFiles.compactMap { path -> SignedPolicy? in
             guard FileStatus(path) != nil,
-                let bytes = try? FileContent.read(path, atMost: Limits.policyBytesMaximum + 1),
-                let policy = try? SignedPolicy(canonical: bytes)
-            else { return }
-            revoked.formUnion(policy.document.revokedKeyIDs)
-        }
+                let bytes = try? FileContent.read(path, atMost: Limits.policyBytesMaximum + 1)
+            else { return nil }
+            return try? SignedPolicy(canonical: bytes)
+        }.revokedKeyIDs
     }
 }
 
@@ -116,6 +115,7 @@ struct PolicyDraft {
 
     /// Of policies that were signed apart the rules of one file hold.
     private var joins: [String] {
+        let held = held.standing
         guard held.count > 1 else { return [] }
         let joined = ["it takes the place of \(held.count) policies that were signed apart"]
         guard let former = former ?? PolicyDocument.joined(held) else { return joined }

@@ -22,11 +22,20 @@ struct PolicyRollout {
     /// Whether no node runs, so that the policy waits on the disk for the next one.
     private(set) var waitsOnDisk = false
 
+    /// The file that the node couldn't write; nil where the policy is on the disk.
+    private var unwritten: String?
+
     /// Hands the policy over, and waits up to `seconds` for every sidecar here to decide by it.
     init(_ policy: SignedPolicy, _ paths: MeshPaths, within seconds: Int) throws {
         self.policy = policy
         let start = monotonicMilliseconds()
         waitsOnDisk = try !PolicyLink.send(policy, paths)
+        // A node writes a policy before it confirms it.
+        if try !HeldPolicy.all(paths).contains(where: {
+            $0.head == policy.head || $0.head.epoch > policy.head.epoch
+        }) {
+            unwritten = paths.policyFile
+        }
         while true {
             let instances = try Instance.all(in: paths)
             places = instances.map { place($0) }
@@ -74,8 +83,11 @@ struct PolicyRollout {
     ///
     /// - Parameter what: what has been done, as the first words of the line.
     func answer(_ what: String, notes: [String] = [], json isJSON: Bool) -> Answer {
-        let exitCode: Int32 = isDone ? 0 : 1
-        if isJSON { return Answer(text: "\(json)\n", exitCode: exitCode) }
+        let exitCode: Int32 = isDone && unwritten == nil ? 0 : 1
+        let lost = unwritten.map {
+            "mesh: \($0) can't be written, so a restart of this host may lose the change; make room on that disk\n"
+        }
+        if isJSON { return Answer(text: "\(json)\n", exitCode: exitCode, warning: lost ?? "") }
         var lines = ["\(what): epoch \(policy.head.epoch), \(policy.head.hash.prefix(8).hex)"]
         if waitsOnDisk {
             lines.append("no node runs here; the next one takes it from the disk")
@@ -92,7 +104,7 @@ struct PolicyRollout {
         }
         return Answer(
             text: lines.map { Table.visible($0) + "\n" }.joined(), exitCode: exitCode,
-            warning: missing.joined())
+            warning: missing.joined() + (lost ?? ""))
     }
 
     private var json: JSON {

@@ -14,7 +14,8 @@ struct PolicyShow: Verb {
 
     func answer() throws -> Answer {
         let paths = options.place.paths
-        let held = try HeldPolicy.all(paths)
+        let all = try HeldPolicy.all(paths)
+        let held = all.standing
         guard let policy = held.first, let document = PolicyDocument.joined(held) else {
             return Answer(
                 text: options.json
@@ -22,7 +23,7 @@ struct PolicyShow: Verb {
                     : "There is no signed policy yet: each workload's own configuration decides.\n",
                 exitCode: 1)
         }
-        let others = try Instance.all(in: paths).filter { $0.policyHead != policy.head }
+        let others = try Instance.all(in: paths).filter { $0.policyHead != all.first?.head }
         let exitCode: Int32 = others.isEmpty ? 0 : 1
         if options.json { return Answer(text: "\(json(policy, document, others))\n", exitCode: exitCode) }
         var head = """
@@ -36,6 +37,10 @@ struct PolicyShow: Verb {
             head +=
                 "# joined with epoch \(policy.head.epoch), \(policy.head.hash.hex), which was signed apart with the key"
                 + " \(policy.certificate.signingKey.keyID.hex)\n"
+        }
+        for policy in all where !held.contains(policy) {
+            head +=
+                "# epoch \(policy.head.epoch) holds no more: a host has signed it that was removed meanwhile\n"
         }
         for instance in others {
             let stated = instance.policyHead.map { "\($0)" } ?? "none"

@@ -36,7 +36,7 @@ enum StandingOrders {
                 }
                 continue
             }
-            let anew = key.order(order.subject, after: order.issuedAt)
+            let anew = key.signedAnew(order)
             _ = try runner.ask(isFormer ? .placeFormer(anew) : .place(anew))
         }
         return left

@@ -23,22 +23,10 @@ struct VolumeBackup: Verb {
         let paths = options.place.paths
         let volume = try KeptVolume.named(self.volume, in: paths)
         guard let file else { return try backUp(volume, paths) }
-        var folder = ComposeFolder.folder(of: volume.folder)
-        var store: SnapshotStore?
-        defer { store?.remove() }
-        var (pause, doubt) = (0, "")
-        if !VolumeWriters(of: [volume.title], in: paths).launches.isEmpty {
-            do {
-                let own = try SnapshotStore(.backup, of: [volume.title], in: paths)
-                store = own
-                // What a backup has left that was killed.
-                own.remove()
-                guard let snapshot = try Snapshot(of: [volume.title], in: own, tries: 10, paths) else {
-                    throw Snapshot.tooBusy
-                }
-                (folder, pause) = (try SnapshotUnpacking.unpack(own.folder), snapshot.pauseMilliseconds)
-            } catch { doubt = Complaint(error).what }
-        }
+        let moment = VolumeMoment(of: [volume], paths)
+        defer { withExtendedLifetime(moment) {} }
+        let (folder, pause) = (moment.folder, moment.pauseMilliseconds)
+        var doubt = moment.doubt ?? ""
         if try !pack(volume, from: folder, into: file), doubt.isEmpty {
             doubt = "some files changed meanwhile"
         }

@@ -2,6 +2,7 @@
 //
 //   policy/current              the one in force, as signed
 //   policy/rival, rival-2, …    others, as long as they stand beside it
+//   policy/replaced-1, …        the last one of each other key; they come back if their successor's key is revoked
 //
 // They are public, and believed by their signatures alone; they are their owner's all the same, as
 // everything of the state folder is.
@@ -11,9 +12,19 @@ import SidecarProtocol
 
 enum PolicyFiles {
     /// What an earlier node has left, the one in force first.
-    static func read(_ paths: MeshPaths) throws(FileError) -> [[UInt8]] {
+    static func read(_ paths: MeshPaths) throws(FileError) -> [[UInt8]] { try read(paths.policyFiles) }
+
+    static func readReplaced(_ paths: MeshPaths) throws(FileError) -> [[UInt8]] {
+        try read(replacedFiles(paths))
+    }
+
+    private static func replacedFiles(_ paths: MeshPaths) -> [String] {
+        (1...Limits.policySettlesMaximum).map { "\(paths.policyFolder)/replaced-\($0)" }
+    }
+
+    private static func read(_ files: [String]) throws(FileError) -> [[UInt8]] {
         var policies: [[UInt8]] = []
-        for path in paths.policyFiles {
+        for path in files {
             let bytes = try OwnFiles.read(path, byteCountMaximum: Limits.policyBytesMaximum)
             if let bytes { policies.append(bytes) }
         }
@@ -28,5 +39,14 @@ enum PolicyFiles {
             try OwnFiles.replace(path, with: bytes)
         }
         for path in paths.policyFiles.dropFirst(policies.count) { try OwnFiles.remove(path) }
+    }
+
+    /// Other hosts have them too, so none waits for the disk.
+    static func keep(replaced policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
+        let files = replacedFiles(paths)
+        for (path, bytes) in zip(files, policies) where try read([path]) != [bytes] {
+            try OwnFiles.replace(path, with: bytes, isDurable: false)
+        }
+        for path in files.dropFirst(policies.count) { try OwnFiles.remove(path) }
     }
 }

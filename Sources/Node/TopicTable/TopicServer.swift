@@ -35,6 +35,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private var trustStamp: [DomainFiles.Stamp] = []
     private(set) var bundle: TrustBundle?
     private var isRestoringPolicy = false
+    private var policyRetry: Scheduled<Void>?
     private lazy var notice = PolicyNotice(path: folder.paths.issuerSocket, eventLoop: eventLoop)
     private var deadline: (time: MonotonicTime, timer: Scheduled<Void>)?
     private var idleTimer: Scheduled<Void>?
@@ -146,7 +147,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     func isRemoved(_ link: NeighbourLink) -> Bool { link.isOf(table.revokedIssuers) }
 
-    var isSearchedOnInternet: Bool { table.signedPolicy?.document.discovery == .internet }
+    var isSearchedOnInternet: Bool { table.signedPolicies.standing.first?.document.discovery == .internet }
 
     // MARK: Connections
 
@@ -344,6 +345,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         defer { isRestoringPolicy = false }
         do {
             for bytes in try PolicyFiles.read(folder.paths) { handle(.savedPolicy(bytes)) }
+            for bytes in try PolicyFiles.readReplaced(folder.paths) { table.recall(replacedPolicy: bytes) }
         } catch {
             // Sidecars whose certificates name it let nothing pass; a neighbour may tell of it again.
             logger.error("\(error)")
@@ -374,16 +376,22 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private func persistPolicies() {
         // As it was read, it is there.
         if isRestoringPolicy { return }
+        let isRetry = policyRetry != nil
+        policyRetry?.cancel()
+        policyRetry = nil
         do {
             try PolicyFiles.keep(table.signedPolicies.map(\.encoded), folder.paths)
             notice.send()
-            neighbours?.part(from: table.revokedIssuers)
-            neighbours?.searchInternet()
-            // A takeover may stand now.
-            neighbours?.learnSoon()
+            try PolicyFiles.keep(replaced: table.replacedPolicies.map(\.encoded), folder.paths)
         } catch {
-            logger.error("the policy isn't kept: \(error)")
+            // The issuer and the runner know revocations from these files alone.
+            if !isRetry { logger.error("the policy isn't kept yet: \(error)") }
+            policyRetry = eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { self.persistPolicies() }
         }
+        neighbours?.part(from: table.revokedIssuers)
+        neighbours?.searchInternet()
+        // A takeover may stand now.
+        neighbours?.learnSoon()
     }
 
     private func persist(_ bytes: [UInt8]) {

@@ -30,7 +30,7 @@ extension Placing {
         }
         let known = orders[order.key]
         let isChange = known.map { order.changesSpec(of: $0.order) } ?? false
-        if let known, scope == .domain, known.order.issuedAt >= order.issuedAt {
+        if let known, scope == .domain, known.order.issuedAt >= order.issuedAt, !isOrphan(known.bytes) {
             throw RunnerFailure("another host has just changed it", fix: "see mesh ps --wide, and try again")
         }
         // A stop then differs in one byte.
@@ -85,12 +85,14 @@ extension Placing {
     func loadOrders(_ log: (String) -> Void) {
         for (key, bytes) in files.load() {
             if scope == .domain, let other = PlacementOrder(accepted: bytes)?.domain,
-                let own = try? bundle().id, other != own
+                let own = try? trust.current().bundle.id, other != own
             {
                 // Of a domain that this host has left.
                 files.remove(key)
             } else if key.hasPrefix(PlacementOrder.formerPrefix) {
                 formerOrders[String(key.dropFirst(PlacementOrder.formerPrefix.count))] = bytes
+            } else if isOrphan(bytes), let order = PlacementOrder(accepted: bytes) {
+                take(order, bytes)
             } else {
                 do throws(RunnerFailure) { take(try read(bytes), bytes) } catch {
                     log("\(paths.orderFile(key, scope)) isn't followed: \(error)")
@@ -107,27 +109,42 @@ extension Placing {
         take(order, order.unsigned())
     }
 
-    /// Other hosts have them too, and so none waits for the disk.
     func hear(order bytes: [UInt8], under key: String, at now: MonotonicTime) throws(RunnerFailure) {
-        guard bytes != self.bytes(of: key) else { return }
-        if key.hasPrefix(PlacementOrder.formerPrefix) {
-            let order = try read(bytes)
+        if key.hasPrefix(PlacementOrder.formerPrefix), bytes == self.bytes(of: key) { return }
+        let trust = try trust.current()
+        do throws(PlacementOrderError) {
+            if let step = try disputes.hear(bytes, under: key, orders, trust) { carryOut(step, at: now) }
+        } catch { throw RunnerFailure(error) }
+    }
+
+    /// Follows changes of the trust bundle and of the revocations.
+    func reviewOrders(at now: MonotonicTime) {
+        guard store != nil, reviewsAt <= now, let trust = try? trust.current() else { return }
+        reviewsAt = now + Limits.heartbeatSpan / 2
+        for step in disputes.review(orders, trust, at: now) { carryOut(step, at: now) }
+        let orphans = disputes.lastingOrphans(at: now).sorted().compactMap { key -> Setback? in
+            guard let order = orders[key]?.order, let name = order.wish?.workload else { return nil }
+            return Setback(name, version: order.version, .orphaned)
+        }
+        guard orphans != facts.setbacks.filter({ $0.cause == .orphaned }) else { return }
+        facts.setbacks = facts.setbacks.filter { $0.cause != .orphaned } + orphans
+        isOutdated = true
+    }
+
+    /// Other hosts have these orders too, and so none waits for the disk.
+    private func carryOut(_ step: OrderDisputes.Step, at now: MonotonicTime) {
+        switch step {
+        case .write(let key, let bytes): store?.write(key, bytes)
+        case .follow(let key, let order, let bytes):
+            files.saveSoon(bytes, as: key, isSynced: false, at: now)
+            guard key != order.key else { return take(order, bytes) }
             formerOrders[order.key] = bytes
             reviewFallback(of: order.key)
-            return files.saveSoon(
-                bytes, as: PlacementOrder.formerPrefix + order.key, isSynced: false, at: now)
         }
-        let order = try read(bytes)
-        if let known = orders[order.key] {
-            let (old, new) = (known.order.issuedAt, order.issuedAt)
-            // Of two of one millisecond all hosts choose the same.
-            guard old < new || old == new && known.bytes.lexicographicallyPrecedes(bytes) else {
-                store?.write(order.key, known.bytes)
-                return
-            }
-        }
-        files.saveSoon(bytes, as: order.key, isSynced: false, at: now)
-        take(order, bytes)
+    }
+
+    private func isOrphan(_ bytes: [UInt8]) -> Bool {
+        scope == .domain && (try? trust.current())?.hasEnded(keyOf: bytes) == true
     }
 
     func take(_ order: PlacementOrder, _ bytes: [UInt8], isNew: Bool = false) {
@@ -138,19 +155,11 @@ extension Placing {
             return
         }
         facts.setbacks.removeAll { $0.workload == name }
-        if known.origin?.host == host, order.overrides(known), let other = order.origin?.host {
+        if !isNew, order.issuedAt < known.issuedAt {
+            facts.setbacks.append(Setback(name, version: known.version, .undone))
+        } else if known.origin?.host == host, order.overrides(known), let other = order.origin?.host {
             facts.setbacks.append(Setback(name, version: known.version, .overridden(by: other)))
         }
-    }
-
-    func bundle() throws(RunnerFailure) -> TrustBundle {
-        guard
-            let file = OwnFile.read(paths.trustBundleFile, atMost: Limits.trustBundleBytesMaximum + 1),
-            let bundle = try? TrustBundle(canonical: file)
-        else {
-            throw RunnerFailure("\(paths.trustBundleFile) can't be read", fix: "restore it from a backup")
-        }
-        return bundle
     }
 
     func read(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
@@ -159,10 +168,8 @@ extension Placing {
             throw RunnerFailure(
                 "the order is damaged, or of a later version", fix: "install mesh and mesh-runner together")
         }
-        let bundle = try bundle()
-        do throws(PlacementOrderError) {
-            return try PlacementOrder(canonical: bytes, verifiedBy: bundle, but: revoked.current())
-        } catch { throw RunnerFailure("the order can't be followed: \(error)", fix: "") }
+        let trust = try trust.current()
+        do throws(PlacementOrderError) { return try trust.read(bytes) } catch { throw RunnerFailure(error) }
     }
 
     // MARK: To the placer
@@ -219,5 +226,11 @@ extension Placing {
             work.place.home = ""
         }
         return work
+    }
+}
+
+extension RunnerFailure {
+    fileprivate init(_ error: PlacementOrderError) {
+        self.init("the order can't be followed: \(error)", fix: "")
     }
 }

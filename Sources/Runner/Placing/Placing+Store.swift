@@ -68,6 +68,11 @@ extension Placing {
     /// - Parameter key: empty once all that stood there at the beginning was told.
     func hear(_ key: String, _ value: [UInt8], at now: MonotonicTime, _ log: (String) -> Void) {
         guard key != SharedStore.beatKey else { return hear(beat: value, at: now) }
+        if key == SharedStore.statusPrefix + host,
+            (try? HostSheet(canonical: value))?.begun == placer.sheet.begun
+        {
+            return
+        }
         isOutdated = true
         store?.missing.remove(key)
         if key.isEmpty {
@@ -76,6 +81,9 @@ extension Placing {
                 if let bytes = bytes(of: key) { store?.write(key, bytes) }
             }
             store?.missing = []
+            announceRestoration()
+        } else if key == HostRestoration.key(of: host) {
+            hear(restoration: value)
         } else if key.hasPrefix(SharedStore.statusPrefix) {
             guard let status = try? HostSheet(canonical: value), key == SharedStore.statusPrefix + status.host
             else {
@@ -83,11 +91,11 @@ extension Placing {
                 return
             }
             placer.take(status, at: now)
+            // Another machine of this name has written it.
+            if status.host == host { store?.shown = nil }
             if status.host != host { store?.statuses[status.host] = status }
         } else if key.hasPrefix(PlacementOrder.keyPrefix) || key.hasPrefix(PlacementOrder.formerPrefix) {
-            refused.forget(key)
             do throws(RunnerFailure) { try hear(order: value, under: key, at: now) } catch {
-                refused.keep(value, under: key)
                 log("\(key) isn't followed: \(error)")
             }
         }

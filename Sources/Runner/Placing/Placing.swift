@@ -23,7 +23,7 @@ final class Placing {
     var facts = HostPlacer.Facts()
 
     /// By their keys.
-    var orders: [String: (order: PlacementOrder, bytes: [UInt8])] = [:]
+    var orders: OrderDisputes.Held = [:]
     /// Those that held before the last change of each spec, for `mesh rollback`.
     var formerOrders: [String: [UInt8]] = [:]
     /// The part of each order that the placer decides by.
@@ -31,11 +31,14 @@ final class Placing {
     /// Of orders whose versions have yet to prove themselves.
     var fallbacks: [WorkloadName: PlacementOrder] = [:]
     var files: OrderFiles
-    var revoked: RevokedKeys
-    var refused = RefusedOrders()
     lazy var leases = Leases(paths)
     var updates = ImageUpdates()
     var pressure = PressureWatch()
+    var trust: TrustOnDisk
+    var disputes = OrderDisputes()
+    var reviewsAt = MonotonicTime(nanoseconds: 0)
+    /// Of a copy of this host that was restored from its backup, and has taken its place.
+    var replacement: HostRestoration?
     /// Workloads whose orders have changed since the runner looked.
     var changed: Set<WorkloadName> = []
     /// Nil for a host's own orders.
@@ -66,6 +69,9 @@ final class Placing {
             throw RunnerFailure(
                 "\(paths.issuerCertificateFile) doesn't say which host this is", fix: "see mesh hosts")
         }
+        guard HostRestoration(in: paths.replacedFile, paths) == nil else {
+            throw RunnerFailure(HostRestoration.refusal.what, fix: HostRestoration.refusal.fix)
+        }
         self.init(.domain, issuer.host, issuer.names, paths, log)
     }
 
@@ -77,7 +83,7 @@ final class Placing {
         let begun = UInt64(max(0, Runner.wall().milliseconds))
         placer = HostPlacer(host: host, begun: begun)
         files = OrderFiles(paths, scope)
-        revoked = RevokedKeys(paths)
+        trust = TrustOnDisk(paths)
         if scope == .domain {
             store = SharedStore(beat: begun)
             facts.capacity.memory = UInt64(max(0, sysconf(Int32(_SC_PHYS_PAGES)))) * UInt64(getpagesize())
@@ -90,11 +96,15 @@ final class Placing {
     }
 
     private static func issuer(_ paths: MeshPaths) -> (host: String, names: [IdentityPattern])? {
-        guard
-            let bytes = OwnFile.read(paths.issuerCertificateFile, atMost: Limits.certificateBytesMaximum + 1),
-            let issuer = try? Certificate(canonical: bytes), case .host(let host)? = issuer.subject
-        else { return nil }
+        guard let issuer = issuerCertificate(paths), case .host(let host)? = issuer.subject else {
+            return nil
+        }
         return (host, issuer.contents.names)
+    }
+
+    static func issuerCertificate(_ paths: MeshPaths) -> Certificate? {
+        OwnFile.read(paths.issuerCertificateFile, atMost: Limits.certificateBytesMaximum + 1)
+            .flatMap { try? Certificate(canonical: $0) }
     }
 
     /// Whether it knows enough to decide.
@@ -117,7 +127,7 @@ final class Placing {
         guard store == nil || store?.heardAt != nil else { return [] }
         placer.stayAwake(at: now)
         beat(at: now)
-        hearRefusedOrders(at: now)
+        reviewOrders(at: now)
         var orders: [HostPlacer.Order] = []
         let due = MonotonicTime?.earlier(placer.next, decidesAt)
         if isOutdated || launches.all != decidedOn || due.map({ $0 <= now }) == true {

@@ -8,6 +8,7 @@ import SidecarProtocol
 extension Runner {
     /// Has the placers decide, and the keeper follow, until nothing more is to be done now.
     func settle() {
+        if let replacement = placing?.replacement { standDown(for: replacement) }
         // An order that can't be followed comes again and again.
         for _ in 0..<4 {
             let now = Runner.now()

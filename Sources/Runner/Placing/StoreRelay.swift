@@ -28,8 +28,6 @@ struct StoreRelay {
     private var messages = RedisReplies()
     private var incoming: [UInt8] = []
     private var expected: [Expected] = []
-    /// Keys that only this host writes.
-    private var own: Set<[UInt8]> = []
 
     static func run(_ socket: String) -> Int32 {
         guard var relay = StoreRelay(socket) else { return 1 }
@@ -104,8 +102,7 @@ struct StoreRelay {
         guard kind == Array("pmessage".utf8), parts.count == 4, case .text(let channel) = parts[2],
             let colon = channel.firstIndex(of: UInt8(ascii: ":"))
         else { return true }
-        let key = Array(channel[(colon + 1)...])
-        return own.contains(key) || read(key)
+        return read(Array(channel[(colon + 1)...]))
     }
 
     private mutating func read(_ key: [UInt8]) -> Bool {
@@ -131,7 +128,6 @@ struct StoreRelay {
             else { return false }
             incoming.removeFirst(4 + length)
             let isCalled = key == "beat"
-            if key.hasPrefix("sheet:") { own.insert(Array(key.utf8)) }
             expected.append(.nothing)
             let words = [Array((isCalled ? "PUBLISH" : "SET").utf8), Array(key.utf8), value]
             guard send(commands, RedisReplies.command(words)) else { return false }

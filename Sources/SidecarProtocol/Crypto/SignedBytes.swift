@@ -19,6 +19,7 @@ package struct SignedBytes: Hashable, Sendable {
         case beacon = "mesh/1 beacon"
         case placementOrder = "mesh/1 placement order"
         case managerStatement = "mesh/1 manager statement"
+        case hostRestoration = "mesh/1 restoration of a host"
         case callRequest = "mesh/1 call request"
         case volumeLink = "mesh/1 volume link"
     }

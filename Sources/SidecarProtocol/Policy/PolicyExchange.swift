@@ -49,11 +49,13 @@ package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {
     /// Heads that are wanted, and who has them, in the order in which they were stated.
     private var offers: [(peer: Peer, head: PolicyHead)] = []
     private var refused: [PolicyHead] = []
+    /// The last offers of policies that seemed to be covered. They count again once the covering one has ended.
+    private var passedOffers: [(peer: Peer, head: PolicyHead)] = []
     /// The last beacon that came while the policy by which it is judged was on its way.
     private var earlyBeacon: (bytes: [UInt8], peer: Peer?)?
 
-    package init(domain: TrustDomainID, readsAside: Bool = false) {
-        store = PolicyStore(domain: domain)
+    package init(domain: TrustDomainID, readsAside: Bool = false, keepsReplaced: Bool = false) {
+        store = PolicyStore(domain: domain, keepsReplaced: keepsReplaced)
         self.readsAside = readsAside
     }
 
@@ -103,7 +105,10 @@ extension PolicyExchange {
         {
             self.transfer = nil
         }
-        guard store.wants(head), !refused.contains(head) else { return fetchNext(at: now) }
+        guard store.wants(head), !refused.contains(head) else {
+            pass(head, of: peer)
+            return fetchNext(at: now)
+        }
         if !offers.contains(where: { $0.peer == peer && $0.head == head }) { offers.append((peer, head)) }
         return fetchNext(at: now)
     }
@@ -117,9 +122,13 @@ extension PolicyExchange {
         } catch { return [.refused(error, from: peer)] }
     }
 
+    package mutating func recall(replaced bytes: [UInt8], bundle: TrustBundle) {
+        if let policy = try? SignedPolicy(canonical: bytes) { store.recall(replaced: policy, bundle: bundle) }
+    }
+
     package mutating func take(beacon bytes: [UInt8], from peer: Peer?, at now: Now) -> [Event] {
         if transfer != nil, bytes.count <= Limits.beaconBytesMaximum { earlyBeacon = (bytes, peer) }
-        guard let document = store.current?.document, !document.freshnessKeys.isEmpty else { return [] }
+        guard let document = store.leading?.document, !document.freshnessKeys.isEmpty else { return [] }
         do {
             return try freshness.take(bytes, for: document, at: now) ? [.beacon(bytes, from: peer)] : []
         } catch .repeatedBeacon { return [] } catch { return [.refused(error, from: peer)] }
@@ -138,6 +147,7 @@ extension PolicyExchange {
     /// The peer is gone.
     package mutating func left(_ peer: Peer, at now: MonotonicTime) -> [Event] {
         offers.removeAll { $0.peer == peer }
+        passedOffers.removeAll { $0.peer == peer }
         guard let transfer, transfer.peer == peer, !transfer.isBeingRead else { return [] }
         self.transfer = nil
         return fetchNext(at: now)
@@ -167,6 +177,12 @@ extension PolicyExchange {
 // MARK: - Fetching
 
 extension PolicyExchange {
+    private mutating func pass(_ head: PolicyHead, of peer: Peer) {
+        guard head.epoch > 0, !store.heads.contains(head) else { return }
+        let others = passedOffers.filter { $0.head != head }
+        passedOffers = (others + [(peer, head)]).suffix(Limits.policySettlesMaximum)
+    }
+
     private mutating func fetchNext(at now: MonotonicTime) -> [Event] {
         guard transfer == nil else { return [] }
         offers.removeAll { !store.wants($0.head) || refused.contains($0.head) }
@@ -230,6 +246,10 @@ extension PolicyExchange {
     private mutating func adopt(
         _ policy: SignedPolicy, from peer: Peer?, bundle: TrustBundle
     ) -> [Event] {
+        let endings = store.endings
+        defer {
+            if store.endings != endings { (offers, passedOffers, refused) = (offers + passedOffers, [], []) }
+        }
         do {
             switch try store.take(policy, bundle: bundle) {
             case .known: return []

@@ -18,7 +18,8 @@ package struct PolicyInForce: Sendable {
     /// Another policy that stands beside the first.
     mutating func add(rival: CompiledPolicy) { policies.append(rival) }
 
-    mutating func keep(only heads: [PolicyHead]) { policies.removeAll { !heads.contains($0.head) } }
+    /// - Parameter held: the first one is the same as before.
+    mutating func replace(with held: [CompiledPolicy]) { policies = held }
 
     /// Whether channels of one flow may differ.
     package var namesChannels: Bool { policies.contains { !$0.document.channelRules.isEmpty } }

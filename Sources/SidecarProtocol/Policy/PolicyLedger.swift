@@ -86,7 +86,7 @@ extension PolicyDocument {
     /// What policies say together: every lock and revocation that none of them has taken back, and the rules that were
     /// signed last. Nil where there are none.
     package static func joined(_ policies: [SignedPolicy]) -> PolicyDocument? {
-        let ordered = policies.sorted { left, right in
+        let ordered = policies.standing.sorted { left, right in
             let (one, other) = (left.document, right.document)
             guard one.rulesSince == other.rulesSince else { return one.rulesSince > other.rulesSince }
             guard one.epoch == other.epoch else { return one.epoch > other.epoch }
@@ -118,7 +118,7 @@ extension PolicyDocument {
     /// - Parameter rulesSince: where the rules are others than before: now.
     package mutating func follow(_ held: [SignedPolicy], rulesSince: WallTime?) {
         let former = PolicyDocument.joined(held)
-        epoch = (former?.epoch ?? 0) + 1
+        epoch = (held.map(\.document.epoch).max() ?? 0) + 1
         var since = rulesSince ?? former?.rulesSince ?? issuedAt
         if rulesSince != nil, let former { since = max(since, former.rulesSince + .milliseconds(1)) }
         var next = PolicyLedger(epoch: epoch, rulesSince: since)
@@ -128,7 +128,7 @@ extension PolicyDocument {
         ledger = next
         // Earlier releases that hold any of these take this one in their place.
         var heads = held.map(\.head)
-        for head in held.flatMap(\.document.settles).sorted(by: { $0.epoch > $1.epoch })
+        for head in held.standing.flatMap(\.document.settles).sorted(by: { $0.epoch > $1.epoch })
         where !heads.contains(head) {
             heads.append(head)
         }

@@ -11,7 +11,8 @@
 //   names both among the heads that it settles.
 //
 //   What is held decides first: a policy signed by a revoked key isn't taken, and one that revokes the key of another ends
-//   that one.
+//   that one. An ended policy of a higher epoch stays, since certificates name its head, and says nothing any more. Policies
+//   of other keys that it had replaced come back, so that a removed manager takes nobody else's revocations with it.
 
 import Primitives
 
@@ -30,10 +31,21 @@ package struct PolicyStore: Sendable {
     package private(set) var policies: [SignedPolicy] = []
     /// Heads of policies that came, and that others cover.
     private var outdated: [PolicyHead] = []
+    /// The last policy of each key that one of another key has replaced, the newest last.
+    package private(set) var replaced: [SignedPolicy] = []
+    private let keepsReplaced: Bool
+    /// How often a policy has ended another one by revoking its key.
+    private(set) var endings = 0
 
-    package init(domain: TrustDomainID) { self.domain = domain }
+    /// - Parameter keepsReplaced: nodes do; sidecars get such policies from them again.
+    package init(domain: TrustDomainID, keepsReplaced: Bool = false) {
+        (self.domain, self.keepsReplaced) = (domain, keepsReplaced)
+    }
 
     package var current: SignedPolicy? { policies.first }
+
+    /// The highest one that counts.
+    package var leading: SignedPolicy? { policies.standing.first }
 
     /// Others that stand beside the current one.
     package var rivals: ArraySlice<SignedPolicy> { policies.dropFirst() }
@@ -58,7 +70,7 @@ package struct PolicyStore: Sendable {
             return head.epoch == self.head.epoch && rival == nil
         }
         return policies.count < Limits.policySettlesMaximum && !outdated.contains(head)
-            && !policies.contains { $0.document.settles.contains(head) }
+            && !policies.standing.contains { $0.document.settles.contains(head) }
     }
 
     /// Takes a policy over that `bundle` stands by.
@@ -70,21 +82,55 @@ package struct PolicyStore: Sendable {
         let epoch = policy.document.epoch
         let isJoined = policy.document.hasLedger || policies.contains(where: \.document.hasLedger)
         guard isJoined || epoch >= head.epoch else { throw .olderEpoch(epoch, held: head.epoch) }
-        for held in policies {
+        for held in policies.standing {
             if let keyID = held.revokedKey(of: policy) { throw .revokedKey(keyID: keyID) }
         }
         guard isJoined else { return try takeOfEarlierRelease(policy) }
-        guard !policies.contains(where: { $0.document.epoch > epoch && $0.knows(policy) }) else {
+        guard !isCovered(policy) else {
             if outdated.count >= Limits.policyRefusedMaximum { outdated.removeFirst() }
             outdated.append(policy.head)
             return .known
         }
-        let kept = policies.filter { $0.document.epoch >= epoch || !replaces(policy, $0) }
-        guard kept.count < Limits.policySettlesMaximum else { throw .frozen(epoch: head.epoch) }
-        let place = kept.firstIndex { $0.document.epoch < epoch } ?? kept.count
-        policies = kept
-        policies.insert(policy, at: place)
-        return place == 0 ? .adopted : .conflict
+        let endsOthers = policies.standing.contains { policy.revokedKey(of: $0) != nil }
+        try insert(policy)
+        if endsOthers { restoreReplaced() }
+        return head == policy.head ? .adopted : .conflict
+    }
+
+    /// Takes over one of `replaced`, as an earlier node has left it.
+    package mutating func recall(replaced policy: SignedPolicy, bundle: TrustBundle) {
+        if (try? bundle.verify(policy)) != nil { remember(policy) }
+    }
+
+    private func isCovered(_ policy: SignedPolicy) -> Bool {
+        policies.standing.contains { $0.document.epoch > policy.document.epoch && $0.knows(policy) }
+    }
+
+    private mutating func insert(_ policy: SignedPolicy) throws(PolicyError) {
+        let epoch = policy.document.epoch
+        let leaving = policies.filter { $0.document.epoch < epoch && replaces(policy, $0) }
+        guard policies.count - leaving.count < Limits.policySettlesMaximum else {
+            throw .frozen(epoch: head.epoch)
+        }
+        policies.removeAll { held in leaving.contains { $0.head == held.head } }
+        policies.insert(policy, at: policies.firstIndex { $0.document.epoch < epoch } ?? policies.count)
+        for held in leaving where policy.revokedKey(of: held) == nil { remember(held) }
+        // A release without ledgers takes things back without a trace.
+        replaced.removeAll { !policy.document.hasLedger || $0.hasKey(of: policy) }
+    }
+
+    private mutating func remember(_ policy: SignedPolicy) {
+        guard keepsReplaced else { return }
+        let others = replaced.filter { !$0.hasKey(of: policy) }
+        replaced = (others + [policy]).suffix(Limits.policySettlesMaximum)
+    }
+
+    private mutating func restoreReplaced() {
+        (outdated, endings) = ([], endings + 1)
+        for policy in replaced.reversed() where self.policy(of: policy.head) == nil && !isCovered(policy) {
+            guard policies.standing.allSatisfy({ $0.revokedKey(of: policy) == nil }) else { continue }
+            try? insert(policy)
+        }
     }
 
     private mutating func takeOfEarlierRelease(_ policy: SignedPolicy) throws(PolicyError) -> Change {
@@ -115,13 +161,35 @@ extension SignedPolicy {
     fileprivate func knows(_ earlier: SignedPolicy) -> Bool {
         if revokedKey(of: earlier) != nil { return true }
         if document.hasLedger { return document.covers(earlier) }
-        return document.settles.contains(earlier.head)
-            || certificate.signingKey == earlier.certificate.signingKey
+        return document.settles.contains(earlier.head) || hasKey(of: earlier)
+    }
+
+    fileprivate func hasKey(of other: SignedPolicy) -> Bool {
+        certificate.signingKey == other.certificate.signingKey
     }
 
     /// The key id by which this policy revokes the key of another; nil where it doesn't.
     fileprivate func revokedKey(of other: SignedPolicy) -> [UInt8]? {
         let ids = other.certificate.revocableKeyIDs
         return ids.first { keyID in document.revocations.contains { $0.subject == .issuer(keyID: keyID) } }
+    }
+}
+
+extension [SignedPolicy] {
+    /// Of policies that are held together, those that count: no other one that counts revokes their keys.
+    package var standing: [SignedPolicy] {
+        count < 2 ? self : filter { !isEnded($0, besides: [$0.head]) }
+    }
+
+    /// Of issuers, policy keys and operators' keys.
+    package var revokedKeyIDs: Set<[UInt8]> {
+        standing.reduce(into: []) { $0.formUnion($1.document.revokedKeyIDs) }
+    }
+
+    private func isEnded(_ policy: SignedPolicy, besides asked: [PolicyHead]) -> Bool {
+        contains { other in
+            !asked.contains(other.head) && other.revokedKey(of: policy) != nil
+                && !isEnded(other, besides: asked + [other.head])
+        }
     }
 }

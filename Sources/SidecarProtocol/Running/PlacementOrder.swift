@@ -23,7 +23,7 @@ package struct PlacementOrder: Hashable, Sendable {
     /// To the millisecond, and later than that of each order which its author knew. So it is the order's number, too.
     package var issuedAt: WallTime
     package var subject: Subject
-    /// Nil in orders of earlier releases, and in those that were signed anew.
+    /// Nil in orders of earlier releases.
     package var origin: Origin?
     /// It stops the workload for a moment only: published ports stay open, and new connections wait. For a domain alone.
     package var isPause = false
@@ -128,6 +128,17 @@ extension PlacementOrder {
         if isPause { fields.known[Key.isPause] = .bool(true) }
         let signed = SignedBytes(body: fields.encoded(), context: .placementOrder, signedBy: key)
         return CBOR.array([.bytes(signed.encoded()), .bytes(certificate.encoded)]).encoded()
+    }
+
+    /// The same order by another key, and no later than that key needs: a change that is on its way still replaces it.
+    package func signedAnew(by key: SigningKeyPair, certificate: Certificate, in bundle: TrustBundle)
+        -> [UInt8]
+    {
+        var order = self
+        let root = bundle.root(of: certificate) ?? certificate
+        order.domain = bundle.id
+        order.issuedAt = max(issuedAt + .milliseconds(1), certificate.notBefore, root.notBefore)
+        return order.signed(by: key, certificate: certificate)
     }
 
     /// As an order for one host is sent and stored.

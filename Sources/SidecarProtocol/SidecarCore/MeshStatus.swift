@@ -72,7 +72,7 @@ extension SidecarCore {
 
     private var policyStatus: MeshStatus.Policy? {
         guard let head = policyHead else { return nil }
-        let document = exchange?.store.current?.document
+        let document = exchange?.store.leading?.document
         return .init(
             head: head, mode: document?.mode, ruleCount: document?.ruleCount ?? 0,
             isFrozen: exchange?.store.isFrozen ?? false, isBehind: authorizer.isBehind,

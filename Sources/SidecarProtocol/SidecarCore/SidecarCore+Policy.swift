@@ -63,10 +63,18 @@ extension SidecarCore {
         follow(exchange?.judgeEarlyBeacon(at: now) ?? [])
     }
 
-    /// Without the work, where it was done aside.
+    /// Without the work, where it was done aside. A policy whose key is revoked keeps its head, and refuses nothing.
     private func compiled(_ policy: SignedPolicy) -> CompiledPolicy {
+        guard exchange?.store.policies.standing.contains(where: { $0.head == policy.head }) != false else {
+            let ended = policy.document
+            let empty = PolicyDocument(
+                trustDomain: ended.trustDomain, epoch: ended.epoch, issuedAt: ended.issuedAt, mode: .enforce,
+                unmatched: .configs)
+            return CompiledPolicy(empty, head: policy.head)
+        }
         if let readPolicy, readPolicy.signed.head == policy.head { return readPolicy.compiled }
-        if let held = authorizer.policy?.policies.first(where: { $0.head == policy.head }) { return held }
+        let held = authorizer.policy?.policies.first { $0.head == policy.head }
+        if let held, held.document.ledger == policy.document.ledger { return held }
         return CompiledPolicy(policy)
     }
 
@@ -192,8 +200,7 @@ extension SidecarCore {
     private mutating func adopt(rival policy: SignedPolicy) {
         guard var inForce = authorizer.policy else { return }
         let held = exchange?.store.policies ?? []
-        inForce.add(rival: compiled(policy))
-        inForce.keep(only: held.map(\.head))
+        inForce.replace(with: held.map(compiled))
         authorizer.adopt(inForce)
         let isPlain = held.allSatisfy(\.document.hasLedger)
         log(

@@ -17,7 +17,7 @@ extension SidecarCore {
 
     /// A policy has come into force.
     mutating func adoptSplits() {
-        let stated = exchange?.store.current?.document.splits ?? []
+        let stated = exchange?.store.leading?.document.splits ?? []
         let before = splits
         splits = Dictionary(stated.map { ($0.workload, VersionShares($0)) }) { first, _ in first }
         for name in Set(before.keys).union(splits.keys) where before[name]?.since != splits[name]?.since {

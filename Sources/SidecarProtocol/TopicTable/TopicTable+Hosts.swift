@@ -108,7 +108,7 @@ extension TopicTable {
 
     /// Key ids of issuers that the policy in force revokes: their hosts are nobody's neighbours.
     package var revokedIssuers: Set<[UInt8]> {
-        signedPolicies.reduce(into: []) { $0.formUnion($1.document.revokedKeyIDs) }
+        signedPolicies.revokedKeyIDs
     }
 
     mutating func forgetRevokedHosts(effects: inout [Effect]) {

@@ -21,9 +21,18 @@ extension TopicTable {
     /// All that are held, the newest first.
     package var signedPolicies: [SignedPolicy] { policy?.store.policies ?? [] }
 
+    /// Those that come back should the key of their successor be revoked.
+    package var replacedPolicies: [SignedPolicy] { policy?.store.replaced ?? [] }
+
+    package mutating func recall(replacedPolicy bytes: [UInt8]) {
+        if let bundle { policy?.recall(replaced: bytes, bundle: bundle) }
+    }
+
     mutating func policyTrust(_ bundle: TrustBundle) {
         self.bundle = bundle
-        if policy == nil || policy?.store.domain != bundle.id { policy = PolicyExchange(domain: bundle.id) }
+        if policy == nil || policy?.store.domain != bundle.id {
+            policy = PolicyExchange(domain: bundle.id, keepsReplaced: true)
+        }
         policy?.trustChanged()
     }
 

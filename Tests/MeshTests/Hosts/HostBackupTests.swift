@@ -54,6 +54,48 @@ struct HostBackupTests {
             try await spare.does(["apply", try spare.sleeper("w2", "hosts: [b]")])
             try await eventually("w2 to run on b") { try await b.places("w2") == ["b"] }
             _ = try await spare.invite()
+
+            // The original starts after all.
+            _ = try a.start(["mesh-runner", "--detach"], as: "runner")
+            try await eventually("the original to stand down", within: .seconds(90)) {
+                let running = try await a.mesh("status").output
+                return try await a.mesh("check").output.contains("restored from its backup")
+                    && !running.contains("default/w1") && !running.contains("mesh/hosts")
+            }
+            let refused = try await a.mesh("apply", try a.sleeper("w3"))
+            #expect(!refused.isSuccess && refused.error.contains("mesh join --leave"), "\(refused)")
+            try await eventually("w4 to run on the spare machine", within: .seconds(90)) {
+                _ = try await spare.mesh("apply", try spare.sleeper("w4", "hosts: [\(name)]"))
+                return try await b.places("w4") == [name]
+            }
+            await a.stopHard()
+        }
+    }
+
+    @Test("a database that writes without rest starts whole from a host's backup")
+    func database() async throws {
+        try await LocalNetwork.with("a", "spare") { hosts in
+            let (a, spare) = (hosts[0], hosts[1])
+            let out = a.mesh.makeFolder("out")
+            try await a.does(["image", "import", try await Ledger.image(a.mesh), "ledger"])
+            let options = ["--image", "ledger", "--volume", "data:/data", "--volume", "\(out):/out"]
+            let ledger = try a.launch("ledger", options, ["sh", "/ledger"])
+            try await eventually("rows", within: .seconds(90)) { Ledger.acknowledged(in: out).count > 2 }
+            let acknowledged = Ledger.acknowledged(in: out).last ?? 0
+            let file = a.mesh.work + "/a.backup"
+            let words = [
+                file, "--passphrase-file", try a.mesh.write("correct horse battery\n", to: "phrase"),
+            ]
+            // A busy machine may give no pause that is short enough, and the command then warns.
+            try await eventually("a backup without a warning", within: .seconds(180)) {
+                let backup = try await a.start(["mesh", "hosts", "backup"] + words, as: "backup").outcome()
+                return backup.isSuccess && backup.error.isEmpty
+            }
+            _ = try await ledger.end()
+            try await spare.does(["hosts", "restore"] + words)
+            try await spare.does(["volume", "backup", "data", file + ".tar"])
+            #expect(try await Ledger.rows(inBackup: file + ".tar", spare.mesh) >= acknowledged)
+            await spare.stopHard()
         }
     }
 }

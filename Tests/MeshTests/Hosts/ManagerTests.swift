@@ -173,6 +173,75 @@ struct ManagerTests {
         }
     }
 
+    @Test("a manager is removed while it is cut off, and the hosts that stay come to one outcome")
+    func removedWhileCut() async throws {
+        try await LocalNetwork.with("a", "b", "c") { hosts in
+            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            try await found(hosts)
+            try await a.does(["apply", try a.sleeper("w2", "hosts: [c]")])
+            try await eventually("w2 to be known on b") { try await b.places("w2") == ["c"] }
+            try await a.ip("-n", a.network, "link", "set", "eth0", "down")
+            try await c.does(["lock", "by-c", "--ttl", "1h"])
+            try await eventually("the lock on b") { try await b.locks() == ["default/by-c"] }
+            // More policies than the removal takes, and each replaces that of c.
+            for name in ["x", "y"] { try await b.does(["lock", name, "--ttl", "1h"]) }
+            try await b.does(["apply", try b.sleeper("w2", "hosts: [c]", "environment: {BY: b}")])
+            try await b.does(["apply", try b.sleeper("w3", "hosts: [c]"), try b.sleeper("w4", "hosts: [c]")])
+            try await eventually("three locks on c") { try await c.locks().count == 3 }
+            try await a.does(["hosts", "remove", "b"])
+            try await a.ip("-n", a.network, "link", "set", "eth0", "up")
+
+            for host in [a, c] {
+                try await eventually("c's lock alone on \(host.name)", within: .seconds(90)) {
+                    try await host.locks() == ["default/by-c"]
+                }
+                try await eventually("the outcome to be told on \(host.name)", within: .seconds(90)) {
+                    let told = try await host.mesh("ps").output
+                    return told.contains("default/w2 was changed on c by a host that was removed")
+                        && told.contains("default/w3 holds on c by an order of a host that was removed")
+                        && told.contains("default/w4 holds on c")
+                }
+            }
+            let launch = try await c.launch("x", [], ["true"]).outcome()
+            #expect(launch.isSuccess, "\(launch)")
+            try await a.does(["rm", "w3"])
+            try await c.does(["apply", try c.sleeper("w4", "hosts: [c]")])
+            try await eventually("no order of b to be left") {
+                try await !a.mesh("ps").output.contains("holds on c")
+            }
+            #expect(try await c.places("w3").isEmpty)
+            try await c.does(["unlock", "by-c"])
+            try await eventually("no lock on a") { try await a.locks().isEmpty }
+        }
+    }
+
+    @Test("a manager with a full disk says so, and keeps a lock and a removal once there is room")
+    func fullDisk() async throws {
+        try await LocalNetwork.with("a", "b", "c") { hosts in
+            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            // Its policies lie on a small disk of their own.
+            let folder = c.mesh.state + "/policy"
+            try await c.succeed(["install", "-d", "-m", "700", c.mesh.state, folder])
+            try await c.succeed(["mount", "-t", "tmpfs", "-o", "size=64k,mode=700", "mesh-test", folder])
+            defer { umount2(folder, Int32(MNT_DETACH)) }
+            try await found(hosts)
+            let first = try await a.ownName()
+            await a.stopHard()
+            try await c.succeed(["sh", "-c", #"! cat /dev/zero >"$1/filler""#, "sh", folder])
+
+            let lock = try await c.mesh("lock", "w9", "--ttl", "1h")
+            #expect(!lock.isSuccess && lock.error.contains("make room on that disk"), "\(lock)")
+            try await eventually("the lock on b") { try await b.locks() == ["default/w9"] }
+            try await b.does(["hosts", "remove", first])
+            try await eventually("the removal on c") { try await c.managers() == ["b", "c"] }
+            unlink(folder + "/filler")
+            try await eventually("the policy on c's disk") {
+                try await c.mesh("policy", "show").output.contains("host \(first)")
+            }
+            #expect(try await c.locks() == ["default/w9"])
+        }
+    }
+
     // MARK: Domains of an earlier release
 
     private static let release = ReleasedTests.release + "/../d400dae/bin.tar.xz"
@@ -244,22 +313,11 @@ struct ManagerTests {
             for host in [b, c] { try await upgrade(host) }
             try await eventually("b to meet c") { try await b.node()?["neighbours"].number ?? 0 > 0 }
             try await b.isRefused(naming: "mesh hosts remove \(first) --take-over")
-            for host in [b, c] {
-                try await host.succeed(["ip", "netns", "exec", host.network, "mesh-runner", "--detach"])
-            }
             let command = try await b.does(["hosts", "remove", first, "--take-over"]).code
-            // c refuses this order at first, and follows it once it has accepted b.
-            try await eventually("b to hear c") { try await b.mesh("label", "c", "rack=7").isSuccess }
-            try await eventually("c to refuse it") {
-                (try? String(contentsOfFile: c.mesh.state + "/runner.log", encoding: .utf8))?.contains(
-                    "isn't followed") == true
-            }
+            try await c.succeed(["ip", "netns", "exec", c.network, "mesh-runner", "--detach"])
             #expect(command.hasPrefix("mesh hosts accept b "))
             #expect(try await c.managers().isEmpty)
             try await c.does(command.split(separator: " ").dropFirst().map(String.init))
-            try await eventually("the label on c") {
-                try await c.does(["ps", "--wide", "--json"]).contains("rack")
-            }
             try await isOperated(c, by: b)
         }
     }
@@ -321,7 +379,10 @@ struct ManagerTests {
             let managers = try await host.managers()
             return try await host.hosts().count == 2 && managers == [manager.name]
         }
-        try await manager.does(["apply", try manager.sleeper("w1", "hosts: [\(host.name)]")])
+        // The hosts' replicas of the store may have refused each other until now.
+        try await eventually("w1 to be placed", within: .seconds(90)) {
+            try await manager.mesh("apply", try manager.sleeper("w1", "hosts: [\(host.name)]")).isSuccess
+        }
         try await eventually("w1 to run") { try await manager.places("w1") == [host.name] }
         _ = try await manager.invite()
         // They run programs from the first host's folder.
@@ -330,39 +391,6 @@ struct ManagerTests {
 }
 
 extension Host {
-    /// Runs one of mesh's commands, which has to succeed.
-    @discardableResult
-    func does(_ words: [String], environment: [String: String] = [:]) async throws -> String {
-        let outcome = try await mesh.start(
-            ["ip", "netns", "exec", network, "mesh"] + words, as: words[0], environment: environment
-        ).outcome()
-        guard outcome.isSuccess else { throw HarnessError("\(name): \(words): \(outcome)") }
-        return outcome.output
-    }
-
-    func hosts() async throws -> [JSON] { try JSON(parsing: try await does(["hosts", "--json"])).list }
-
-    func managers() async throws -> [String] {
-        try await hosts().filter { $0["manager"].isTrue }.compactMap { $0["host"].text }
-    }
-
-    func ownName() async throws -> String {
-        try #require(try await hosts().first { $0["own"].isTrue }?["host"].text)
-    }
-
-    func sleeper(_ name: String, _ lines: String...) throws -> String {
-        let text = (["mesh: 1", "workload: \(name)", "command: [sleep, infinity]"] + lines).joined(
-            separator: "\n")
-        return try mesh.write(text + "\n", to: "\(name).yaml")
-    }
-
-    /// The hosts that run it, as this one tells.
-    func places(_ name: String) async throws -> [String] {
-        try JSON(parsing: try await mesh("ps", "--wide", "--json").output)["placed"].list
-            .filter { $0["workload"].text == "default/\(name)" && $0["state"].text == "running" }
-            .compactMap { $0["host"].text }
-    }
-
     fileprivate func isRefused(naming command: String) async throws {
         try await eventually("mesh hosts to name \(command)") {
             try await mesh("hosts").output.contains(command)
@@ -372,9 +400,4 @@ extension Host {
         }
         #expect(try await mesh("check").output.contains(command))
     }
-}
-
-extension String {
-    /// The last line, where `mesh invite` prints its code.
-    var code: String { split(separator: "\n").last.map(String.init) ?? "" }
 }

@@ -57,7 +57,7 @@ struct NewUserTests {
         }
     }
 
-    @Test("three machines run one compose file by the commands of the README")
+    @Test("three machines run one compose file by the commands of the README, and outlive the first one")
     func readme() async throws {
         try Skip.unlessInstalled("busybox")
         let person = try await Setting(.veth, .ordinary).orSkip()
@@ -83,6 +83,27 @@ struct NewUserTests {
                     try await answers(hosts[0], at: number)
                 }
             }
+            try await outliveFirst(hosts, logins)
+        }
+    }
+
+    private func outliveFirst(_ hosts: [Host], _ logins: [Login]) async throws {
+        func listed(_ login: Login) async throws -> [JSON] {
+            try JSON(parsing: try await login.type("mesh hosts --json").output).list
+        }
+        let first = try #require(try await listed(logins[0]).first { $0["own"].isTrue }?["host"].text)
+        try await eventually("three managers") {
+            try await listed(logins[1]).count { $0["manager"].isTrue } == 3
+        }
+        await hosts[0].kill()
+        try logins[1].write("mesh: 1\nworkload: next\ncommand: [sleep, infinity]\n", to: "next.yaml")
+        try logins[1].write("correct horse battery\n", to: "phrase")
+        for command in [
+            "mesh hosts remove \(first)", "mesh apply next.yaml", "mesh invite --managers",
+            "mesh hosts backup second.backup --passphrase-file phrase",
+        ] {
+            let outcome = try await logins[1].type(command)
+            #expect(outcome.isSuccess, "\(command): \(outcome)")
         }
     }
 

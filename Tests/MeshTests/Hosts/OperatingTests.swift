@@ -34,10 +34,6 @@ struct OperatingTests {
         try JSON(parsing: try await host.mesh("policy", "show", "--json").output)
     }
 
-    private func locked(_ host: Host) async throws -> Set<String> {
-        Set(try await policy(host)["locks"].list.compactMap { $0["identity"].text })
-    }
-
     @Test("once the first host is lost, another one deploys, restarts, locks, drains and removes it")
     func firstHostLost() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
@@ -58,7 +54,7 @@ struct OperatingTests {
                 #expect(outcome.isSuccess, "\(words): \(outcome)")
             }
             #expect(try await placed(c)["default/w1"] == "c")
-            try await eventually("the lock on c") { try await locked(c) == ["default/w2"] }
+            try await eventually("the lock on c") { try await c.locks() == ["default/w2"] }
             // b was a standby, and has taken over by removing the only manager.
             _ = try await b.invite()
             try await eventually("c to accept that", within: .seconds(90)) { try await c.managers() == ["b"] }
@@ -103,7 +99,7 @@ struct OperatingTests {
             let lock = try await c.mesh("lock", "w1", "--ttl", "5m")
             #expect(!lock.isSuccess && lock.error.contains("the policy revokes it"), "\(lock)")
             #expect(try await placed(a)["default/w1"] == "c")
-            #expect(try await locked(a).isEmpty)
+            #expect(try await a.locks().isEmpty)
 
             // All hosts start again: the order stands by another key now.
             for host in [a, c] { await host.stopHard() }
@@ -127,11 +123,11 @@ struct OperatingTests {
             try await a.ip("-n", a.network, "link", "set", "eth0", "up")
             for host in hosts {
                 try await eventually("both locks on \(host.name): \(host.nodeLog)", within: .seconds(60)) {
-                    try await locked(host) == ["default/w1", "default/w2"]
+                    try await host.locks() == ["default/w1", "default/w2"]
                 }
             }
             #expect(try await b.mesh("unlock", "w1").isSuccess)
-            try await eventually("one lock on a") { try await locked(a) == ["default/w2"] }
+            try await eventually("one lock on a") { try await a.locks() == ["default/w2"] }
             let revoked = try await policy(a)["revocations"].list.compactMap { $0["subject"].text }
             #expect(revoked == ["identity default/bad-a"])
         }
@@ -171,7 +167,7 @@ struct OperatingTests {
             for host in hosts { runners.append(try host.start(["mesh-runner"], as: "runner")) }
             try await eventually("w1 to run on b again") { try await placed(a)["default/w1"] == "b" }
             for host in hosts {
-                try await eventually("the lock on \(host.name)") { try await locked(host) == ["default/w9"] }
+                try await eventually("the lock on \(host.name)") { try await host.locks() == ["default/w9"] }
             }
             for runner in runners { runner.process.signal(SIGKILL) }
         }

@@ -1,0 +1,32 @@
+// Volumes of one namespace as they were at one moment, for a program that reads them slowly.
+
+import SidecarProtocol
+
+final class VolumeMoment {
+    /// Holds each volume under its name.
+    private(set) var folder: String
+    private(set) var pauseMilliseconds = 0
+    /// Why the files are those in use, which may change while they are read; nil where nothing is wrong.
+    private(set) var doubt: String?
+    private var store: SnapshotStore?
+
+    init(of volumes: [KeptVolume], _ paths: MeshPaths) {
+        folder = ComposeFolder.folder(of: volumes[0].folder)
+        let titles = volumes.map(\.title)
+        guard !VolumeWriters(of: titles, in: paths).launches.isEmpty else { return }
+        do {
+            let own = try SnapshotStore(.backup, of: titles, in: paths)
+            store = own
+            // What a backup has left that was killed.
+            own.remove()
+            guard let snapshot = try Snapshot(of: titles, in: own, tries: 10, paths) else {
+                throw Snapshot.tooBusy
+            }
+            (folder, pauseMilliseconds) = (
+                try SnapshotUnpacking.unpack(own.folder), snapshot.pauseMilliseconds
+            )
+        } catch { doubt = Complaint(error).what }
+    }
+
+    deinit { store?.remove() }
+}

@@ -1,0 +1,57 @@
+// Two machines must not be one host. The one that was restored last stays, and the other ends all that it runs.
+
+import Primitives
+import SidecarProtocol
+
+extension HostRestoration {
+    /// Nil also where the file is of an issuer that this host had before it joined anew.
+    init?(in file: String, _ paths: MeshPaths) {
+        guard let bytes = OwnFile.read(file, atMost: HostRestoration.bytesMaximum) else { return nil }
+        self.init(bytes, paths)
+    }
+
+    fileprivate init?(_ bytes: [UInt8], _ paths: MeshPaths) {
+        guard let issuer = Placing.issuerCertificate(paths) else { return nil }
+        self.init(canonical: bytes, of: issuer.signingKey)
+    }
+}
+
+extension Placing {
+    func announceRestoration() {
+        guard replacement == nil, let own = HostRestoration(in: paths.restoredFile, paths) else { return }
+        store?.write(HostRestoration.key(of: host), own.encoded)
+    }
+
+    func hear(restoration bytes: [UInt8]) {
+        let own = HostRestoration(in: paths.restoredFile, paths)
+        guard bytes != own?.encoded else { return }
+        guard let heard = HostRestoration(bytes, paths), own.map({ $0.time < heard.time }) ?? true else {
+            return announceRestoration()
+        }
+        replacement = heard
+    }
+}
+
+extension Runner {
+    /// Volumes and orders stay on the disk.
+    func standDown(for replacement: HostRestoration) {
+        log(HostRestoration.refusal.what)
+        do throws(RunnerFailure) { try OwnFile.replace(files.paths.replacedFile, replacement.encoded) } catch
+        {
+            log("\(error)")
+        }
+        leaveDomain()
+        let now = Runner.now()
+        for entry in keeper.kept.values where entry.placement.scope == .domain {
+            end(entry, isStop: false, at: now)
+        }
+        for (order, _) in own.orders.values {
+            guard case .run(let wish, _, let turn) = order.subject else { continue }
+            let isOfMesh = IdentityPattern.meshOwn.matches(wish.workload)
+            let next = PlacementOrder(
+                domain: nil, issuedAt: Runner.wall(),
+                subject: isOfMesh ? .remove(wish.workload) : .run(wish, isStopped: true, turn: turn))
+            _ = try? own.accept(next.unsigned(), at: now)
+        }
+    }
+}

@@ -1,0 +1,43 @@
+// The trust bundle and the revocations that orders are judged by, as this host's node keeps them. It has verified both.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SidecarProtocol
+
+struct TrustOnDisk {
+    private let paths: MeshPaths
+    private var stamp: [Stamp] = []
+    private var trust: OrderTrust?
+
+    private struct Stamp: Equatable {
+        var inode: UInt = 0
+        var seconds = 0
+        var nanoseconds = 0
+    }
+
+    init(_ paths: MeshPaths) { self.paths = paths }
+
+    /// The files are read again once they have changed.
+    mutating func current() throws(RunnerFailure) -> OrderTrust {
+        let found = ([paths.trustBundleFile] + paths.policyFiles).map { path in
+            var status = stat()
+            guard stat(path, &status) == 0 else { return Stamp() }
+            return Stamp(
+                inode: status.st_ino, seconds: status.st_mtim.tv_sec, nanoseconds: status.st_mtim.tv_nsec)
+        }
+        if found == stamp, let trust { return trust }
+        guard
+            let file = OwnFile.read(paths.trustBundleFile, atMost: Limits.trustBundleBytesMaximum + 1),
+            let bundle = try? TrustBundle(canonical: file)
+        else {
+            throw RunnerFailure("\(paths.trustBundleFile) can't be read", fix: "restore it from a backup")
+        }
+        let policies = paths.policyFiles.compactMap { path in
+            OwnFile.read(path, atMost: Limits.policyBytesMaximum).flatMap { try? SignedPolicy(canonical: $0) }
+        }
+        let next = OrderTrust(bundle: bundle, revoked: policies.revokedKeyIDs)
+        (stamp, trust) = (found, next)
+        return next
+    }
+}

@@ -1,0 +1,43 @@
+// A host was made again from its backup, at this time. The restored host says so in the domain's store, and its original, should
+// that ever start again, stands down. The host's issuer signs it, so that no other host can say it.
+
+import Primitives
+
+package struct HostRestoration: Hashable, Sendable {
+    package let time: WallTime
+    package let encoded: [UInt8]
+
+    package init(at time: WallTime, signedBy issuer: SigningKeyPair) {
+        self.time = time
+        let body = CBOR.array([.unsigned(UInt64(clamping: time.milliseconds))]).encoded()
+        encoded = SignedBytes(body: body, context: .hostRestoration, signedBy: issuer).encoded()
+    }
+
+    /// Nil unless this issuer has signed it.
+    package init?(canonical bytes: [UInt8], of issuer: SigningPublicKey) {
+        guard bytes.count <= HostRestoration.bytesMaximum, let signed = try? SignedBytes(canonical: bytes),
+            signed.isValid(context: .hostRestoration, signedBy: issuer),
+            case .array(let parts)? = try? CBOR(canonical: signed.body),
+            case .unsigned(let milliseconds)? = parts.first, milliseconds <= Limits.wallTimeMaximum
+        else { return nil }
+        (time, encoded) = (WallTime(milliseconds: Int64(milliseconds)), bytes)
+    }
+
+    package static let bytesMaximum = 256
+
+    /// In the domain's store.
+    package static func key(of host: String) -> String { "restored:\(host)" }
+
+    /// For the person at the original.
+    package static let refusal = (
+        what: "this host was restored from its backup on another machine, which has taken its place",
+        fix: "switch this one off, or add it as a further host: mesh invite there, and mesh join --leave here"
+    )
+}
+
+extension MeshPaths {
+    /// The restoration by which this machine became its host.
+    package var restoredFile: String { state + "/restored" }
+    /// A later one, on another machine.
+    package var replacedFile: String { state + "/replaced" }
+}

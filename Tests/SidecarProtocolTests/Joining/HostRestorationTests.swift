@@ -1,0 +1,20 @@
+import Primitives
+import Testing
+
+@testable import SidecarProtocol
+
+struct HostRestorationTests {
+    @Test("only a host's own issuer says that the host was restored, and no changed byte is believed")
+    func signature() {
+        let (own, other) = (TrustFixture.signing(1), TrustFixture.signing(2))
+        let restoration = HostRestoration(at: TrustFixture.now, signedBy: own)
+        #expect(HostRestoration(canonical: restoration.encoded, of: own.publicKey) == restoration)
+        #expect(HostRestoration(canonical: restoration.encoded, of: other.publicKey) == nil)
+        for index in restoration.encoded.indices {
+            var bytes = restoration.encoded
+            bytes[index] ^= 1
+            #expect(HostRestoration(canonical: bytes, of: own.publicKey) == nil)
+            #expect(HostRestoration(canonical: Array(bytes[..<index]), of: own.publicKey) == nil)
+        }
+    }
+}
