@@ -5,13 +5,12 @@
 
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 enum SystemNode {
     /// Whether these folders lead to it.
     static func serves(_ paths: MeshPaths) -> Bool {
-        var (own, system) = (stat(), stat())
-        return stat(paths.nodeFolder, &own) == 0 && stat(MeshPaths.systemNodeFolder, &system) == 0
-            && own.st_ino == system.st_ino && own.st_dev == system.st_dev && own.st_uid != 0
+        SharedFolder.isReached(MeshPaths.systemNodeFolder, by: paths.nodeFolder)
     }
 
     /// Has the launches of an ordinary user meet there, or at the user's own node again where there is none.

@@ -3,6 +3,7 @@
 import ArgumentParser
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct PlaceOptions: ParsableArguments {
     @Option(
@@ -43,12 +44,9 @@ extension MeshPaths {
 
     /// The host's, where these folders lead to the node of all users.
     fileprivate mutating func findDomain() {
-        guard let folder = realpath(nodeFolder, nil) else { return }
-        defer { free(folder) }
-        guard String(cString: folder) == MeshPaths.systemNodeFolder,
-            let owner = FileStatus(MeshPaths.systemNodeFolder)?.owner, owner != 0
-        else { return }
-        domain = MeshPaths.systemDomain
+        if SharedFolder.isReached(MeshPaths.systemNodeFolder, by: nodeFolder) {
+            domain = MeshPaths.systemDomain
+        }
     }
 
     private static func variable(_ name: String) -> String? {

@@ -15,7 +15,8 @@ enum CompiledFile {
         guard wish.typed?.workload == wish.workload else {
             return
         }
-        let bundle = OwnFile.read(files.paths.trustBundleFile, atMost: Limits.trustBundleBytesMaximum) ?? []
+        let bundle =
+            OwnFile.read(files.paths.withDomain.trustBundleFile, atMost: Limits.trustBundleBytesMaximum) ?? []
         let kept = files.paths.compiledFile(wish.configuration, in: bundle)
         try? OwnFile.replace(MeshPaths.compiledFile(kept, beside: file), wish.compiled, isSynced: false)
     }

@@ -30,7 +30,7 @@ extension Placing {
     /// Programs may have been installed or removed.
     private func look(at now: MonotonicTime) {
         store?.looksAt = now + Limits.obstacleSpan
-        facts.details.operates = Placing.operatedNames(paths)
+        facts.details.operates = Placing.operatedNames(paths.withDomain)
         VolumeUses.survey(paths, into: &facts)
         for wish in orders.values.compactMap(\.order.wish) {
             facts.obstacles[wish.workload] = obstacle(to: wish)
@@ -93,7 +93,9 @@ extension Placing {
         if access(paths.rootKeyFile, F_OK) == 0 {
             return [IdentityPattern(namespace: .any, name: .any).description]
         }
-        let bytes = OwnFile.read(paths.placementCertificateFile, atMost: Limits.certificateBytesMaximum + 1)
+        let bytes = [paths.policyKeyFolder, paths.policyFolder].lazy.compactMap {
+            OwnFile.read($0 + "/placement.cert", atMost: Limits.certificateBytesMaximum + 1)
+        }.first
         guard let bytes, let certificate = try? Certificate(canonical: bytes), certificate.kind == .placement
         else { return [] }
         return certificate.contents.names.map(\.description)

@@ -67,7 +67,8 @@ final class Placing {
     convenience init(domain paths: MeshPaths, log: (String) -> Void) throws(RunnerFailure) {
         guard let issuer = Placing.issuer(paths) else {
             throw RunnerFailure(
-                "\(paths.issuerCertificateFile) doesn't say which host this is", fix: "see mesh hosts")
+                "\(paths.withDomain.issuerCertificateFile) doesn't say which host this is",
+                fix: "see mesh hosts")
         }
         guard HostRestoration(in: paths.replacedFile, paths) == nil else {
             throw RunnerFailure(HostRestoration.refusal.what, fix: HostRestoration.refusal.fix)
@@ -103,7 +104,7 @@ final class Placing {
     }
 
     static func issuerCertificate(_ paths: MeshPaths) -> Certificate? {
-        OwnFile.read(paths.issuerCertificateFile, atMost: Limits.certificateBytesMaximum + 1)
+        OwnFile.read(paths.withDomain.issuerCertificateFile, atMost: Limits.certificateBytesMaximum + 1)
             .flatMap { try? Certificate(canonical: $0) }
     }
 

@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct TrustOnDisk {
     private let paths: MeshPaths
@@ -20,6 +21,7 @@ struct TrustOnDisk {
 
     /// The files are read again once they have changed.
     mutating func current() throws(RunnerFailure) -> OrderTrust {
+        let paths = paths.withDomain
         let found = ([paths.trustBundleFile] + paths.policyFiles).map { path in
             var status = stat()
             guard stat(path, &status) == 0 else { return Stamp() }
@@ -39,5 +41,16 @@ struct TrustOnDisk {
         let next = OrderTrust(bundle: bundle, revoked: policies.revokedKeyIDs)
         (stamp, trust) = (found, next)
         return next
+    }
+}
+
+extension MeshPaths {
+    /// With the domain where it lies now: a node for all users may come and go while a runner lives.
+    var withDomain: MeshPaths {
+        var paths = self
+        if SharedFolder.isReached(MeshPaths.systemNodeFolder, by: nodeFolder) {
+            paths.domain = MeshPaths.systemDomain
+        }
+        return paths
     }
 }

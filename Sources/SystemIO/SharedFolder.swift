@@ -1,0 +1,10 @@
+import Glibc
+
+package enum SharedFolder {
+    /// Whether `path` leads to the folder `shared`, and another user than root owns that.
+    package static func isReached(_ shared: String, by path: String) -> Bool {
+        var (own, found) = (stat(), stat())
+        return stat(path, &own) == 0 && stat(shared, &found) == 0 && own.st_ino == found.st_ino
+            && own.st_dev == found.st_dev && own.st_uid != 0
+    }
+}
