@@ -60,7 +60,8 @@ extension Setback {
         else { return nil }
         self.init(
             slot.workload, version: version,
-            [.ended(text), .unhealthy(text), .overridden(by: text), .notUpdated(text), .orphaned, .undone][Int(kind)])
+            [.ended(text), .unhealthy(text), .overridden(by: text), .notUpdated(text), .orphaned, .undone][
+                Int(kind)])
     }
 }
 
