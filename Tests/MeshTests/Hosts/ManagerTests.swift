@@ -313,11 +313,28 @@ struct ManagerTests {
             for host in [b, c] { try await upgrade(host) }
             try await eventually("b to meet c") { try await b.node()?["neighbours"].number ?? 0 > 0 }
             try await b.isRefused(naming: "mesh hosts remove \(first) --take-over")
+            for host in [b, c] {
+                try await host.succeed(["ip", "netns", "exec", host.network, "mesh-runner", "--detach"])
+            }
+            // After the takeover they would hold different policies, and exchange no order until c has accepted b.
+            for host in [b, c] {
+                try await eventually("the store of \(host.name) to meet the other one") {
+                    try await host.hasStorePeer()
+                }
+            }
             let command = try await b.does(["hosts", "remove", first, "--take-over"]).code
-            try await c.succeed(["ip", "netns", "exec", c.network, "mesh-runner", "--detach"])
+            // c refuses this order at first, and follows it once it has accepted b.
+            try await eventually("b to hear c") { try await b.mesh("label", "c", "rack=7").isSuccess }
+            try await eventually("c to refuse it") {
+                (try? String(contentsOfFile: c.mesh.state + "/runner.log", encoding: .utf8))?.contains(
+                    "isn't followed") == true
+            }
             #expect(command.hasPrefix("mesh hosts accept b "))
             #expect(try await c.managers().isEmpty)
             try await c.does(command.split(separator: " ").dropFirst().map(String.init))
+            try await eventually("the label on c") {
+                try await c.does(["ps", "--wide", "--json"]).contains("rack")
+            }
             try await isOperated(c, by: b)
         }
     }
@@ -379,10 +396,7 @@ struct ManagerTests {
             let managers = try await host.managers()
             return try await host.hosts().count == 2 && managers == [manager.name]
         }
-        // The hosts' replicas of the store may have refused each other until now.
-        try await eventually("w1 to be placed", within: .seconds(90)) {
-            try await manager.mesh("apply", try manager.sleeper("w1", "hosts: [\(host.name)]")).isSuccess
-        }
+        try await manager.does(["apply", try manager.sleeper("w1", "hosts: [\(host.name)]")])
         try await eventually("w1 to run") { try await manager.places("w1") == [host.name] }
         _ = try await manager.invite()
         // They run programs from the first host's folder.
@@ -391,6 +405,14 @@ struct ManagerTests {
 }
 
 extension Host {
+    fileprivate func hasStorePeer() async throws -> Bool {
+        let instances = try JSON(parsing: try await mesh("status", "--json").output)["instances"].list
+        return instances.contains { instance in
+            instance["workload"].text == "mesh/hosts" && instance["ready"].isTrue
+                && instance["peers"].list.contains { $0["state"].text == "connected" }
+        }
+    }
+
     fileprivate func isRefused(naming command: String) async throws {
         try await eventually("mesh hosts to name \(command)") {
             try await mesh("hosts").output.contains(command)
