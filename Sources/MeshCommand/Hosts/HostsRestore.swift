@@ -49,7 +49,7 @@ struct HostsRestore: Verb {
         let node = try RunningNode(options.place)
         let isAlone = label.nodeFile.isEmpty
         let isLinked = try isAlone || node.isLinked(within: 10)
-        if !isAlone, let advice = NodeUnit().enable() { notes.append(advice) }
+        if !isAlone, let advice = NodeUnit(paths).enable() { notes.append(advice) }
         if let advice = Comeback().enable() { notes.append(advice) }
         return report(label, notes, isLinked: isLinked)
     }

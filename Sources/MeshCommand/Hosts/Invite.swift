@@ -142,7 +142,7 @@ struct Invite: Verb {
                 \(guests) may join \(bundle.trustDomain) by this code, until \(end).
                 \(each) may run \(mayRun).\(rights(bundle, patterns))
                 \(each) connects to \(code.places.map(\.description).joined(separator: " or ")), by TCP.
-                \(NodeUnit().enable().map { $0 + "\n" } ?? "")There, type mesh join and the code:
+                \(NodeUnit(options.place.paths).enable().map { $0 + "\n" } ?? "")There, type mesh join and the code:
 
                 \(code.text)
 

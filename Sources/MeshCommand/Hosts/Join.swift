@@ -97,7 +97,7 @@ struct Join: Verb {
         let outcome = JoinReport(
             grant: grant, inviter: inviter, place: call.place, port: listening.port, former: current?.bundle,
             aside: aside, states: kept, isLinked: isLinked, isReachable: isReachable, operates: operates,
-            manages: manages)
+            manages: manages, unit: NodeUnit(paths))
         return options.json ? outcome.json : outcome.text
     }
 
@@ -164,6 +164,7 @@ private struct JoinReport {
     let isReachable: Bool?
     let operates: Bool
     let manages: Bool
+    let unit: NodeUnit
 
     private var host: String {
         guard case .host(let name)? = grant.issuer.subject else { return "?" }
@@ -205,7 +206,7 @@ private struct JoinReport {
             lines.append(
                 "other hosts connect to port \(port)/tcp of this one: let it in where there is a firewall")
         }
-        if let advice = NodeUnit().enable() { lines.append(advice) }
+        if let advice = unit.enable() { lines.append(advice) }
         let warning =
             isLinked
             ? ""

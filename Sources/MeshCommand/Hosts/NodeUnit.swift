@@ -5,6 +5,10 @@ import SidecarProtocol
 
 struct NodeUnit {
     private let unit = ServiceUnit("mesh-node.service")
+    /// The node for all users has a unit of its own, which starts it again by itself, and which this unit would end.
+    private let isShared: Bool
+
+    init(_ paths: MeshPaths) { isShared = paths.domain != paths.state }
 
     /// Starts the unit, where it is installed and the node is its.
     func start() -> Bool { isShared || isUsable && unit.control(["--quiet", "start", unit.name]) }
@@ -33,9 +37,6 @@ struct NodeUnit {
         guard !unit.isRoot, !unit.lingers else { return nil }
         return "for this host's node to be there after a reboot, as root: loginctl enable-linger \(unit.user)"
     }
-
-    /// The node for all users has a unit of its own, which starts it again by itself, and which this unit would end.
-    private var isShared: Bool { !hasOwnFolders && FileStatus(MeshPaths.systemNodeFolder)?.owner ?? 0 != 0 }
 
     private var isUsable: Bool {
         let session = getenv("XDG_RUNTIME_DIR").map { String(cString: $0) } ?? ""

@@ -15,7 +15,7 @@ struct RunningNode {
             try RunningNode.reload(client)
             return
         }
-        if !NodeUnit().start() { try RunningNode.start(place) }
+        if !NodeUnit(paths).start() { try RunningNode.start(place) }
         let deadline = monotonicMilliseconds() + 10_000
         while try NodeQuestion(paths) == nil {
             guard monotonicMilliseconds() < deadline else {
