@@ -29,6 +29,8 @@ struct Deployment {
     /// None in a trial where nothing is kept yet.
     private var hosts: [OrderScope: DomainHosts] = [:]
     private let trustDomain: String?
+    /// Their orders are sent again, even if nothing has changed.
+    private var orphans: Set<WorkloadName> = []
 
     /// Whether something is to come back after a reboot that wasn't before.
     var isNew: Bool { steps.contains { $0.change == .new || $0.scope == .domain } }
@@ -61,6 +63,7 @@ struct Deployment {
             }
             if isTrial { shared = sharing.subjects } else { try sharing.carryOut() }
         }
+        if !operated.isEmpty { orphans = try hosts[.domain]?.orphans() ?? [] }
         for var workload in Need.sorted(workloads, by: \.wish) {
             let name = workload.wish.workload
             let scope: OrderScope = operated.contains(name) ? .domain : .host
@@ -121,8 +124,7 @@ struct Deployment {
             try ExclusiveHome.settle(&workload.wish, former: old, domain)
         }
         let change = WishChange(from: old, to: workload, trustDomain: trustDomain)
-        let isOrphan =
-            try scope == .domain && hosts[scope]?.orphans().contains(workload.wish.workload) == true
+        let isOrphan = scope == .domain && orphans.contains(workload.wish.workload)
         var step = Step(
             scope: scope, wish: workload.spec(continuing: change.needsStart ? nil : old), turn: turn,
             change: change,

@@ -92,8 +92,8 @@ struct LostHome {
 
     /// A host that hears few others is likely to be cut off itself, while the service still runs at its home.
     func refuseMinority(of hosts: [DomainHosts.Host], _ host: String) throws(Complaint) {
+        guard hosts.isMinorityAlive, let move = moves.first(where: { $0.held != nil }) else { return }
         let living = hosts.count(where: \.isAlive)
-        guard living * 2 < hosts.count, let move = moves.first(where: { $0.held != nil }) else { return }
         throw Complaint(
             "only \(living) of \(hosts.count) hosts answer, and \(move.group.title) may still run on \(host); nothing was changed",
             fix: "make sure that \(host) is off, and add --yes")
@@ -154,4 +154,9 @@ struct LostHome {
             return ""
         }
     }
+}
+
+extension [DomainHosts.Host] {
+    /// Whether fewer than half of them answer.
+    var isMinorityAlive: Bool { count(where: \.isAlive) * 2 < count }
 }

@@ -94,7 +94,7 @@ struct WaitingWork {
             return
         }
         let gone = host == nil ? "is off" : "doesn't answer"
-        let isMinority = !work.volumes.isEmpty && known.count(where: \.isAlive) * 2 < known.count
+        let isMinority = !work.volumes.isEmpty && known.isMinorityAlive
         let command = "mesh drain \(work.home) --off" + (isMinority ? " --yes" : "")
         guard !work.volumes.isEmpty else {
             reason = "it must never run twice, and was to run on \(work.home), which \(gone)"

@@ -147,7 +147,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     func isRemoved(_ link: NeighbourLink) -> Bool { link.isOf(table.revokedIssuers) }
 
-    var isSearchedOnInternet: Bool { table.signedPolicies.standing.first?.document.discovery == .internet }
+    var isSearchedOnInternet: Bool { table.signedPolicy?.document.discovery == .internet }
 
     // MARK: Connections
 

@@ -27,11 +27,11 @@ struct VolumeAgentProcess {
         var isNeeded = VolumeAgentProcess.hasBackups(own)
         if let domain, now >= looksAt {
             looksAt = now + .milliseconds(500)
-            let others = domain.placer.others
-            let hasData = domain.placer.allHosts.contains {
+            let hosts = domain.placer.allHosts
+            let hasData = hosts.contains {
                 !$0.volumes.isEmpty || !$0.details.volumeRecords.isEmpty
             }
-            if hasData && !others.isEmpty || VolumeAgentProcess.hasBackups(domain) { isNeeded = true }
+            if hasData && hosts.count > 1 || VolumeAgentProcess.hasBackups(domain) { isNeeded = true }
         }
         if isNeeded { process = VolumeAgentProcess.start(launch) }
     }

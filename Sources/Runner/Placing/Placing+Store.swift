@@ -91,9 +91,12 @@ extension Placing {
                 return
             }
             placer.take(status, at: now)
-            // Another machine of this name has written it.
-            if status.host == host { store?.shown = nil }
-            if status.host != host { store?.statuses[status.host] = status }
+            if status.host == host {
+                // An earlier runner has written it, or another machine of this name.
+                store?.shown = nil
+            } else {
+                store?.statuses[status.host] = status
+            }
         } else if key.hasPrefix(PlacementOrder.keyPrefix) || key.hasPrefix(PlacementOrder.formerPrefix) {
             do throws(RunnerFailure) { try hear(order: value, under: key, at: now) } catch {
                 log("\(key) isn't followed: \(error)")

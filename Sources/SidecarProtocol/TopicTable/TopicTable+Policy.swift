@@ -12,8 +12,8 @@ extension TopicTable {
         case neighbour(Neighbour)
     }
 
-    /// The newest signed policy that is here.
-    package var signedPolicy: SignedPolicy? { policy?.store.current }
+    /// The newest signed policy that is here, and counts.
+    package var signedPolicy: SignedPolicy? { policy?.store.leading }
 
     /// What stands beside it.
     package var rivalPolicy: SignedPolicy? { policy?.store.rival }

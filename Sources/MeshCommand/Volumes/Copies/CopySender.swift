@@ -127,7 +127,7 @@ struct CopySender {
         }
     }
 
-    private static func note(_ trouble: String, _ group: VolumeGroup, _ paths: MeshPaths) {
+    static func note(_ trouble: String, _ group: VolumeGroup, _ paths: MeshPaths) {
         let records = VolumeRecords(paths: paths)
         let text = String(trouble.prefix(500))
         for volume in group.volumes where records.record(of: volume) != nil {

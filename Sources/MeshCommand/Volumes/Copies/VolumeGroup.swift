@@ -73,8 +73,8 @@ struct VolumeGroup {
 
     /// Gives all members another home, in an epoch above all that any host has seen.
     func rehome(on host: String, _ hosts: DomainHosts) throws {
-        let former = try hosts.placed().formerHosts.compactMap { try? HostSheet(canonical: $0) }
         let (list, all) = (try hosts.placed(), try hosts.all())
+        let former = list.formerHosts.compactMap { try? HostSheet(canonical: $0) }
         let promised = members.compactMap { list.lease(of: $0.wish.workload, all)?.epoch }.max() ?? 0
         let seen = max(promised, VolumeGroup.highestEpoch(of: volumes, all.map(\.sheet) + former))
         for var member in members {

@@ -25,7 +25,7 @@ final class LiveCluster {
     init(in volumes: [String]) { self.volumes = volumes }
 
     func batch(from start: LogPosition) -> LogBatch {
-        let time = UInt64(clamping: KeyFiles.exactNow().milliseconds)
+        let time = VolumeRecords.clock
         survey()
         guard clusters.count == 1, others <= LiveCluster.othersMaximum,
             let control = LiveCluster.control(of: clusters[0]), let folder = clusters[0].child("pg_wal")

@@ -45,10 +45,7 @@ struct LogSender {
     func run() throws {
         do { try Complaint.at(host, follow) } catch {
             guard LogSender.isServer(server) else { return }
-            let text = String("PostgreSQL's log doesn't reach \(error)".prefix(500))
-            for volume in group.volumes where VolumeRecords(paths: paths).record(of: volume) != nil {
-                try? VolumeRecords(paths: paths).update(volume) { $0.trouble = text }
-            }
+            CopySender.note("PostgreSQL's log doesn't reach \(error)", group, paths)
             throw error
         }
     }

@@ -132,7 +132,7 @@ extension PlacementOrder.Subject {
         data.leaseOrigin = last?.place.data.leaseOrigin ?? data.leaseOrigin
         if data.takesOver, data.leaseOrigin == nil, !wish.volumes.isEmpty {
             data.leaseOrigin = LeaseOrigin(
-                host: wish.place.home, time: UInt64(clamping: KeyFiles.exactNow().milliseconds))
+                host: wish.place.home, time: VolumeRecords.clock)
         }
         if data.leaseOrigin != nil, let last, last.place.home != wish.place.home {
             data.epoch = max(data.epoch, last.place.data.epoch + 1)

@@ -41,7 +41,9 @@ struct TakeoverReport {
         } else if lease.answering.count(where: { $0 != group.home }) * 2 <= lease.voters.hosts.count {
             text = "no takeover now: of the voters \(voters), too few answer besides \(group.home)"
             fix = "bring the others back, or add a host"
-        } else if !others.contains(where: { TakeoverReport.operates($0.sheet, group) }) {
+        } else if !others.contains(where: {
+            group.members.map(\.wish.workload).allSatisfy($0.sheet.details.mayOperate)
+        }) {
             text = "no takeover: no host besides \(group.home) has an operator's key for it"
             fix = "give one a key: mesh trust operator-key"
         } else if let copy = try group.successor(all, hosts, list), let held = copy.held {
@@ -70,16 +72,6 @@ struct TakeoverReport {
             "no takeover: neither of two hosts can tell a dead partner from a cut, so after a loss it waits for mesh drain"
                 + " HOST --off", witnessAdvice
         )
-    }
-
-    private static func operates(_ host: HostSheet, _ group: VolumeGroup) -> Bool {
-        group.members.allSatisfy { member in
-            let name = member.wish.workload
-            return host.details.operates.contains {
-                (try? IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil))?.matches(name)
-                    == true
-            }
-        }
     }
 
     /// For `mesh plan` and `mesh apply`.
