@@ -3,8 +3,8 @@
 //
 // Theory of operation
 //
-//   Each connection has a process of its own, which answers one request and ends. The sidecar has decided who may call; the
-//   program sees nothing of mesh's folders but the one that it serves, and can't change that.
+//   The sidecar has decided who may call; the program sees nothing of mesh's folders but the one that it serves, and can't
+//   change that.
 
 import CLinuxShims
 import Glibc
@@ -13,7 +13,6 @@ enum BlobServer {
     /// How its workload starts it; no verb of the command's own.
     static let verb = "image-server"
     static let port: UInt16 = 5_000
-    private static let connectionsMaximum = 32
 
     static func run(_ folder: String) -> Never {
         let listener = listen(on: port)
@@ -21,26 +20,7 @@ enum BlobServer {
             StandardError.write("port \(port) can't be served: \(errorText(errno))\n")
             exit(1)
         }
-        var children = 0
-        while true {
-            // One that is over makes room; where all is taken, the next one waits for that.
-            while children > 0, waitpid(-1, nil, children < connectionsMaximum ? WNOHANG : 0) > 0 {
-                children -= 1
-            }
-            let connection = accept(listener, nil, nil)
-            guard connection >= 0 else {
-                if errno == EMFILE || errno == ENFILE { usleep(10_000) }
-                continue
-            }
-            let child = mesh_fork()
-            if child == 0 {
-                close(listener)
-                answer(connection, folder)
-                _exit(0)
-            }
-            if child > 0 { children += 1 }
-            close(connection)
-        }
+        HTTPServer(listener: listener).serve { answer($0, folder) }
     }
 
     /// - Returns: -1 with errno where the port can't be had.
@@ -58,6 +38,15 @@ enum BlobServer {
             }
         }
         return isOpen ? listener : -1
+    }
+
+    /// The one that the kernel has chosen.
+    static func port(of listener: Int32) -> UInt16 {
+        var (address, size) = (sockaddr_in(), socklen_t(MemoryLayout<sockaddr_in>.size))
+        withUnsafeMutableBytes(of: &address) {
+            _ = getsockname(listener, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), &size)
+        }
+        return UInt16(bigEndian: address.sin_port)
     }
 
     // MARK: One connection
@@ -108,15 +97,17 @@ struct HTTPHead {
     static func read(_ connection: Int32, atMost limit: Int) -> HTTPHead? {
         var bytes: [UInt8] = []
         var buffer = [UInt8](repeating: 0, count: 4_096)
-        let end = Array("\r\n\r\n".utf8)
+        // The second is typed by people.
+        let ends = ["\r\n\r\n", "\n\n"].map { Array($0.utf8) }
         while bytes.count <= limit {
             let count = recv(connection, &buffer, buffer.count, 0)
             if count < 0, errno == EINTR { continue }
             guard count > 0 else { return nil }
             let from = max(0, bytes.count - 3)
             bytes += buffer[..<count]
-            for index in from..<max(from, bytes.count - 3) where bytes[index..<index + 4].elementsEqual(end) {
-                return HTTPHead(lines: Array(bytes[..<index]), rest: bytes[(index + 4)...])
+            for index in from..<bytes.count {
+                guard let end = ends.first(where: { bytes[index...].starts(with: $0) }) else { continue }
+                return HTTPHead(lines: Array(bytes[..<index]), rest: bytes[(index + end.count)...])
             }
         }
         return nil

@@ -3,29 +3,25 @@ import Testing
 @testable import MeshCommand
 
 @Suite struct MetricsServerTests {
+    private func response(to line: String, _ metrics: String?) throws -> HTTPResponse {
+        MetricsServer.response(to: try #require(HTTPRequest(parsing: Array(line.utf8)))) { metrics }
+    }
+
     @Test(
         "requests are answered by what they ask for",
         arguments: [
-            ("GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n", "HTTP/1.1 200 OK", "a 1\n"),
-            ("GET /metrics?x=y HTTP/1.0\n\n", "HTTP/1.1 200 OK", "a 1\n"),
-            ("HEAD /metrics HTTP/1.1\r\n\r\n", "HTTP/1.1 200 OK", "\r\n\r\n"),
-            ("GET / HTTP/1.1\r\n\r\n", "HTTP/1.1 404 Not Found", "metrics are at /metrics\n"),
-            ("POST /metrics HTTP/1.1\r\n\r\n", "HTTP/1.1 405 Method Not Allowed", "use GET\n"),
-            ("\u{16}\u{3}\u{1}\r\n\r\n", "HTTP/1.1 400 Bad Request", "this is not HTTP/1\n"),
+            ("GET /metrics HTTP/1.1\r\nHost: x", "200 OK", "a 1\n"),
+            ("GET /metrics?x=y HTTP/1.0", "200 OK", "a 1\n"), ("HEAD /metrics HTTP/1.1", "200 OK", "a 1\n"),
+            ("GET / HTTP/1.1", "404 Not Found", "metrics are at /metrics\n"),
+            ("POST /metrics HTTP/1.1", "405 Method Not Allowed", "use GET\n"),
         ])
-    func responses(request: String, begins: String, ends: String) throws {
-        let response = try #require(MetricsServer.response(to: Array(request.utf8)) { "a 1\n" })
-        let text = String(decoding: response, as: UTF8.self)
-        #expect(text.hasPrefix(begins) && text.hasSuffix(ends), "\(text)")
+    func responses(request: String, status: String, body: String) throws {
+        let response = try response(to: request, "a 1\n")
+        #expect(response.status.rawValue == status && response.body == Array(body.utf8))
     }
 
-    @Test("a request that isn't whole waits, and metrics that can't be had are a 503")
-    func others() throws {
-        #expect(MetricsServer.response(to: Array("GET /metrics HTTP/1.1\r\nHost".utf8)) { "a" } == nil)
-        let response = try #require(
-            MetricsServer.response(to: Array("GET /metrics HTTP/1.1\n\n".utf8)) { nil })
-        #expect(String(decoding: response, as: UTF8.self).hasPrefix("HTTP/1.1 503"))
-    }
+    @Test("metrics that can't be had are a 503")
+    func others() throws { #expect(try response(to: "GET /metrics HTTP/1.1", nil).status == .unavailable) }
 
     @Test(
         "an address that can't be listened on is an error with the fix",

@@ -30,10 +30,6 @@ final class RepositoryRelay {
             throw Complaint("no port can be opened on loopback: \(errorText(errno))", fix: "see mesh check")
         }
         defer { close(listener) }
-        var (address, size) = (sockaddr_in(), socklen_t(MemoryLayout<sockaddr_in>.size))
-        withUnsafeMutableBytes(of: &address) {
-            _ = getsockname(listener, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), &size)
-        }
         let token = try KeyFiles.random().withUnsafeBytes { Array($0).hex }
         let (own, other) = try FrameStream.pair()
         let child = mesh_fork()
@@ -49,7 +45,7 @@ final class RepositoryRelay {
         }
         close(other.descriptor)
         (self.host, self.link, process, stream) = (host, link, child, own)
-        repository = "rest:http://127.0.0.1:\(UInt16(bigEndian: address.sin_port))/\(token)/"
+        repository = "rest:http://127.0.0.1:\(BlobServer.port(of: listener))/\(token)/"
     }
 
     /// The other host may take a moment to hear of a new order, or of a host's removal.
