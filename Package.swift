@@ -244,7 +244,10 @@ let package = Package(
         // The built executables with real programs.
         .testTarget(
             name: "MeshTests", dependencies: ["Simulator"],
-            exclude: ["Control/otlp-collector.py", "Datapaths/probe-client.py", "Datapaths/probe-server.py"],
+            exclude: [
+                "Control/otlp-collector.py", "Control/browse.py", "Datapaths/probe-client.py",
+                "Datapaths/probe-server.py",
+            ],
             swiftSettings: house),
         .testTarget(
             name: "MeshCommandTests",

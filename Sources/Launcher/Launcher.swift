@@ -104,12 +104,14 @@ struct Launched {
     /// A byte here lets the workload begin.
     let start: Int32
     let notify: NotifyRelay?
+    let docker: DockerSocket?
 
     init(
         _ plan: LaunchPlan, _ inherited: InheritedSignals, _ folder: InstanceFolder, _ sidecar: FirstSidecar,
         _ log: OutputLog?
     ) throws(LaunchFailure) {
         signals = try InheritedSignals.descriptor()
+        docker = try DockerSocket(plan)
         if plan.configuration.isGateway {
             (builder, builderChannel, initChannel, start, notify) = (0, -1, -1, -1, nil)
             for descriptor in plan.handed + plan.output { close(descriptor) }
@@ -133,7 +135,7 @@ struct Launched {
             foreign: [
                 builderChannel, initChannel, sidecar.control, start[1], signals, folder.orders.listener,
             ]
-                + plan.published
+                + plan.published + (docker.map { [$0.listener] } ?? [])
                 + (log?.descriptors ?? []))
         self.builder = try checked(mesh_fork(), "can't start the builder", fix: ProcessLimits.fix)
         if self.builder == 0 { builder.run() }

@@ -11,6 +11,7 @@ package enum MeshProcess {
         if CommandLine.arguments.count == 3, CommandLine.arguments[1] == BlobServer.verb {
             BlobServer.run(CommandLine.arguments[2])
         }
+        DockerAPI.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         VolumeProcesses.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         do {
             if let complaint = WrongVerb.complaint(CommandLine.arguments.dropFirst()) { throw complaint }
@@ -44,7 +45,7 @@ struct Mesh: ParsableCommand {
         subcommands: [
             Apply.self, Plan.self, Ps.self, Exec.self, Run.self, Stop.self, Restart.self, Rm.self,
             Rollback.self, ImageNoun.self, VolumeNoun.self, Status.self, Logs.self, Flows.self, Tap.self,
-            Trace.self, Edges.self,
+            Trace.self, Edges.self, Page.self,
             RecordsNoun.self,
             Whois.self, Why.self, Explain.self, Ping.self, Forward.self, Top.self, DrillNoun.self,
             BundleVerb.self, Metrics.self, Check.self, Reload.self, Shutdown.self, PolicyNoun.self, Lock.self,

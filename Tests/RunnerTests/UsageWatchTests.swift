@@ -1,6 +1,7 @@
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Testing
 
 @testable import Runner

@@ -62,6 +62,24 @@ package struct ComposePlan {
         }.map(\.element)
         caddyfile = proxy.caddyfile
         softenEnds()
+        if workloads.contains(where: \.configuration.hasDockerSocket) { showLabels(of: services) }
+    }
+
+    /// The Docker API shows them, so that they have their effect.
+    private mutating func showLabels(of services: [ComposeValue.Entry]) {
+        let hasTraefik = workloads.contains(where: \.followsTraefikLabels)
+        if hasTraefik { caddyfile = "" }
+        let values = Dictionary(services.map { ($0.key, $0.value) }) { first, _ in first }
+        for index in workloads.indices {
+            if let value = values[workloads[index].service] { workloads[index].keepLabels(of: value) }
+        }
+        let keys = Set(workloads.map { "services.\($0.service).labels" })
+        findings = findings.map { finding in
+            guard keys.contains(finding.key), hasTraefik || finding.fate == .withoutEffect(.notes) else {
+                return finding
+            }
+            return ComposeFinding(file: finding.file, line: finding.line, key: finding.key, fate: .asWritten)
+        }
     }
 
     private static func emptiness(_ root: ComposeValue) -> ComposeKey.Fate {

@@ -10,7 +10,7 @@ extension ComposeService {
             "mesh ps and mesh logs show what runs, and Caddy leads to services by their names (docs/COMPOSE.md)"
     )
 
-    private static let engineSockets = ["docker.sock", "podman.sock", "containerd.sock", "crio.sock"]
+    private static let engineSockets = ["containerd.sock", "crio.sock"]
 
     /// Folders below /run that the launcher masks.
     private static let hidden: Set<String> = [
@@ -150,6 +150,9 @@ extension ComposeService {
         _ source: Volume.Source, at target: String, isReadOnly: Bool = false, isMade: Bool = false,
         _ item: ComposeValue
     ) throws(FileNote) {
+        if case .path(let path) = source, ComposeService.isDockerSocket(path) {
+            return try mountDockerSocket(at: target, item)
+        }
         if case .path(let path) = source, let why = ComposeService.obstacle(to: path) {
             return tell(.otherwise("\(path) is left out, since \(why)"), at: item.line)
         }

@@ -281,10 +281,8 @@ extension ComposeKey {
             "runtime", .asWritten, "`runc` alone",
             read: { (service, value) throws(FileNote) in try service.readRuntime(value) }),
         ComposeKey(
-            "use_api_socket", .asWritten, "`false` alone",
-            read: { (service, value) throws(FileNote) in
-                try service.refuseTrue(value, ComposeService.noEngine)
-            }),
+            "use_api_socket", .asWritten, "[mesh's Docker API](#the-docker-api) at `/var/run/docker.sock`",
+            read: { (service, value) throws(FileNote) in try service.readAPISocket(value) }),
         ComposeKey(
             "pid", .asWritten, "a service sees its own processes alone",
             read: { (service, value) throws(FileNote) in try service.readSharing(value, "processes") }),
@@ -301,7 +299,8 @@ extension ComposeKey {
     private static let idle: [ComposeKey] =
         [
             ComposeKey(
-                "labels", .withoutEffect(.notes), "those of Traefik are explained by `mesh plan`",
+                "labels", .withoutEffect(.notes),
+                "the Docker API shows them; those of Traefik are explained by `mesh plan`",
                 read: { (service, value) throws(FileNote) in try service.readLabels(value) }),
             ComposeKey("annotations", .withoutEffect(.notes)),
             ComposeKey("label_file", .withoutEffect(.notes)),

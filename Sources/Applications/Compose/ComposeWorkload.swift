@@ -50,6 +50,8 @@ package struct ComposeWorkload: Sendable {
     /// Folders and files of the host's that lie in its tree.
     package var hostPaths: [HostPath] = []
     package var files: [KeptFile] = []
+    /// `NAME=value`; empty in a project without the Docker API.
+    package var labels: [String] = []
     package var build: ComposeBuild?
     package var pulling = Pulling.whenMissing
     /// Its health isn't to be asked for, not even by what its image says.

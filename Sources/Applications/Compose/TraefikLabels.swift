@@ -112,8 +112,8 @@ extension ComposeService {
         tell(
             .otherwise(
                 routes.isEmpty
-                    ? "Traefik reads them from docker, which isn't here; let Caddy lead to \(entry.key) by its name"
-                    : "Traefik reads them from docker, which isn't here; mesh plan shows the Caddyfile that does the same"
+                    ? "only a Traefik of this project reads them; let Caddy lead to \(entry.key) by its name"
+                    : "only a Traefik of this project reads them; mesh plan shows the Caddyfile that does the same"
             ))
     }
 }

@@ -187,6 +187,8 @@ struct ImagePreparation {
         for volume in configuration.image.volumes {
             let source: MountedVolume.Source
             switch volume.source {
+            case .memory where volume.isDockerSocket:
+                source = .kept(DockerSocket.place(in: paths.instanceFolder(instance)))
             case .memory(let size):
                 source =
                     volume.sharing.isEmpty

@@ -9,16 +9,7 @@ struct OrderSocket {
 
     /// - Parameter folder: the instance's own, which a mask hides from the workload.
     init(in folder: String) throws(LaunchFailure) {
-        let path = folder + "/" + MeshPaths.ordersSocketName
-        let type =
-            Int32(SOCK_SEQPACKET.rawValue) | Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue)
-        listener = try checked(socket(AF_UNIX, type, 0), "can't make a socket")
-        guard let address = UnixAddress(path) else {
-            throw LaunchFailure(
-                "the path \(path) is too long for a socket", fix: "name a shorter MESH_RUNTIME_DIR")
-        }
-        try checked(address.bind(listener), "can't listen on \(path)")
-        try checked(listen(listener, 64), "can't listen on \(path)")
+        listener = try UnixAddress.listen(at: folder + "/" + MeshPaths.ordersSocketName, type: SOCK_SEQPACKET)
     }
 
     /// The next one who may ask; nil where there is none.
@@ -35,5 +26,20 @@ struct OrderSocket {
             }
             close(connection)
         }
+    }
+}
+
+extension UnixAddress {
+    /// A listener that doesn't block.
+    static func listen(at path: String, type: __socket_type) throws(LaunchFailure) -> Int32 {
+        let flags = Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue)
+        let listener = try checked(socket(AF_UNIX, Int32(type.rawValue) | flags, 0), "can't make a socket")
+        guard let address = UnixAddress(path) else {
+            throw LaunchFailure(
+                "the path \(path) is too long for a socket", fix: "name a shorter MESH_RUNTIME_DIR")
+        }
+        try checked(address.bind(listener), "can't listen on \(path)")
+        try checked(Glibc.listen(listener, 256), "can't listen on \(path)")
+        return listener
     }
 }

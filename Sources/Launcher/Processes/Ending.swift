@@ -44,6 +44,7 @@ struct Ending {
     /// killed right away.
     private func stopStarting() {
         if supervisor.start >= 0 { close(supervisor.start) }
+        supervisor.docker?.end()
         for process in [supervisor.builder, supervisor.initial] where process > 0 {
             kill(process, SIGKILL)
         }

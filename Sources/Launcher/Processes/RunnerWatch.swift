@@ -56,17 +56,9 @@ struct RunnerWatch {
             return
         }
         // Where it can't be started, runner.log says why, and a later try may succeed.
-        try? Spawn.detach([program, "--detach"], standing: NodeStart.wanted, variables: variables)
+        try? Spawn.detach(
+            [program, "--detach"], standing: NodeStart.wanted, variables: OwnEnvironment.folders(paths))
         next = now &+ pause
         pause = min(pause * 2, RunnerWatch.pauseMaximum)
-    }
-
-    /// The user's own and mesh's folders: the workload may have been given others.
-    private var variables: [String] {
-        let home = getpwuid(geteuid()).map { String(cString: $0.pointee.pw_dir) }
-        return (home.map { ["HOME=\($0)"] } ?? []) + [
-            "MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)",
-            "MESH_CONFIG_DIR=\(paths.config)", "MESH_CACHE_DIR=\(paths.cache)",
-        ]
     }
 }

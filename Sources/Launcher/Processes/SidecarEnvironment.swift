@@ -3,6 +3,7 @@
 // node, which serves every launch of its user.
 
 import Glibc
+import SidecarProtocol
 
 enum OwnEnvironment {
     enum Reader {
@@ -20,13 +21,21 @@ enum OwnEnvironment {
     /// Names of further ones, separated by commas: for mesh's own libraries in an unusual place, and for tests.
     static let moreName = "MESH_ENVIRONMENT"
 
+    private static var more: [String] {
+        getenv(moreName).map { String(cString: $0).split(separator: ",").map(String.init) } ?? []
+    }
+
+    /// Those further ones, with the variable that names them.
+    static var further: [String] {
+        ([moreName] + more).compactMap { name in getenv(name).map { "\(name)=\(String(cString: $0))" } }
+    }
+
     /// Right before an execve(2): what it returns is never freed.
     ///
     /// - Parameter own: variables that hold in place of the launcher's of the same name.
     static func pointers(
         for reader: Reader = .ordinary, own: [String] = []
     ) -> UnsafeMutablePointer<UnsafeMutablePointer<CChar>?> {
-        let more = getenv(moreName).map { String(cString: $0).split(separator: ",").map(String.init) } ?? []
         let names = reader == .ordinary ? kept + more : more
         var found = own.compactMap { strdup($0) }
         let replaced = own.map { String($0.prefix { $0 != "=" }) }
@@ -46,6 +55,15 @@ enum OwnEnvironment {
         for (index, variable) in found.enumerated() { list[index] = variable }
         list[found.count] = nil
         return list
+    }
+
+    /// The user's own and mesh's folders: the workload may have been given others.
+    static func folders(_ paths: MeshPaths) -> [String] {
+        let home = getpwuid(geteuid()).map { String(cString: $0.pointee.pw_dir) }
+        return (home.map { ["HOME=\($0)"] } ?? []) + [
+            "MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)",
+            "MESH_CONFIG_DIR=\(paths.config)", "MESH_CACHE_DIR=\(paths.cache)",
+        ]
     }
 
     /// A value may be no text, and is only passed on.

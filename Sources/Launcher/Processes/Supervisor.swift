@@ -41,6 +41,7 @@ final class Supervisor {
     private var initChannel: Int32
     private(set) var start: Int32
     private var notify: NotifyRelay?
+    private(set) var docker: DockerSocket?
     private(set) var refusals = RefusalNotices()
     private var log: OutputLog?
     /// Of a workload with several programs, once it runs.
@@ -84,6 +85,7 @@ final class Supervisor {
         initChannel = launched.initChannel
         start = launched.start
         notify = launched.notify
+        docker = launched.docker
         self.sidecar = sidecar
         ports = GatewayPorts(plan)
         readyBy = Clock.nanoseconds() &+ Supervisor.patience
@@ -91,7 +93,7 @@ final class Supervisor {
     }
 
     func run() -> Outcome {
-        var polled = [pollfd](repeating: pollfd(fd: -1, events: Int16(POLLIN), revents: 0), count: 10)
+        var polled = [pollfd](repeating: pollfd(fd: -1, events: Int16(POLLIN), revents: 0), count: 11)
         while true {
             if let outcome { return outcome }
             polled[0].fd = signalDescriptor
@@ -105,9 +107,10 @@ final class Supervisor {
             polled[7].fd = isRunning ? folder.orders.listener : -1
             polled[8].fd = runner?.process ?? -1
             polled[9].fd = isRunning ? ports.channel : -1
+            polled[10].fd = docker?.watched ?? -1
             if let group {
                 polled.replaceSubrange(
-                    10..., with: group.descriptors.map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) })
+                    11..., with: group.descriptors.map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) })
             }
             poll(&polled, nfds_t(polled.count), timeout())
             // Messages first: a process that has ended said why before.
@@ -120,7 +123,8 @@ final class Supervisor {
             if polled[7].revents != 0 { admitOrders() }
             if polled[8].revents != 0 { runner?.runnerEnded(at: Clock.nanoseconds()) }
             if polled[9].revents != 0, !ports.takeForwarded(for: sidecar) { endGateway() }
-            for entry in polled[10...] where entry.revents != 0 { group?.take(entry.fd) }
+            if polled[10].revents != 0 { docker?.startServer() }
+            for entry in polled[11...] where entry.revents != 0 { group?.take(entry.fd) }
             if polled[0].revents != 0 { takeSignals() }
             actOnTime()
         }
@@ -416,6 +420,7 @@ final class Supervisor {
             case sidecar.processID: sidecarEnded(status)
             case initial: initialEnded(status)
             case _ where sidecar.reapedChild(child): continue
+            case _ where docker?.reaped(child, status: status) == true: continue
             default: strangers[child] = status
             }
         }

@@ -73,11 +73,9 @@ struct AppliedPrograms {
     }
 
     private static func host() -> HostFacts {
-        var name = [CChar](repeating: 0, count: 256)
-        gethostname(&name, name.count - 1)
         let entry = getpwuid(geteuid())
         return HostFacts(
-            hostName: String(decoding: name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self),
+            hostName: ownHostName(),
             userName: entry.map { String(cString: $0.pointee.pw_name) } ?? "\(geteuid())", userID: geteuid(),
             home: entry.map { String(cString: $0.pointee.pw_dir) } ?? "/",
             read: { path in

@@ -35,6 +35,7 @@ enum WishChange: Equatable {
         if old.schedule.isSet != wish.schedule.isSet { fixed.append("schedule") }
         var names = keys.map(\.name)
         if old.published != wish.published, !names.contains("publish") { names.append("publish") }
+        if old.labels != wish.labels { names.append("labels") }
         if old.patience != wish.patience { names.append("its stop timeout") }
         if old.health != wish.health, !names.contains("health") { names.append("health") }
         if !fixed.isEmpty {

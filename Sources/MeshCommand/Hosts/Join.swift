@@ -144,10 +144,7 @@ struct Join: Verb {
     }
 
     private static func ownName() -> String {
-        var name = [CChar](repeating: 0, count: 256)
-        guard gethostname(&name, name.count - 1) == 0 else { return "host" }
-        return WorkloadName.hostLabel(
-            String(decoding: name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self))
+        WorkloadName.hostLabel(ownHostName())
     }
 }
 

@@ -19,9 +19,17 @@ final class RunnerClient {
         self.paths = paths
     }
 
+    /// Neither this process nor its children start a runner from now on: an open page must not start one that was stopped.
+    static func forbidStart() { setenv(noStartName, "1", 1) }
+
+    private static let noStartName = "MESH_STARTS_NO_RUNNER"
+
     /// The runner, started if need be.
     static func started(_ place: PlaceOptions) throws(Complaint) -> RunnerClient {
         if let client = try current(place.paths) { return client }
+        guard getenv(noStartName) == nil else {
+            throw Complaint("mesh-runner isn't running", fix: "mesh ps on the host starts it")
+        }
         let hadNode = try NodeQuestion(place.paths) != nil
         let client = try begun(place)
         // A first runner ends the login session's node, for which other hosts may be waiting.

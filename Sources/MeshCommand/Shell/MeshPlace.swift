@@ -92,17 +92,13 @@ struct FileStatus {
 }
 
 /// The names in a folder, sorted; empty where it can't be read.
-func entries(of folder: String) -> [String] {
-    guard let stream = opendir(folder) else { return [] }
-    defer { closedir(stream) }
-    var names: [String] = []
-    while let entry = readdir(stream) {
-        let name = withUnsafeBytes(of: entry.pointee.d_name) { bytes in
-            String(decoding: bytes.prefix { $0 != 0 }, as: UTF8.self)
-        }
-        if name != ".", name != ".." { names.append(name) }
-    }
-    return names.sorted()
+func entries(of folder: String) -> [String] { FileBytes.names(in: folder) }
+
+/// As the kernel has it; empty where it has none.
+func ownHostName() -> String {
+    var name = [UInt8](repeating: 0, count: 256)
+    guard gethostname(&name, name.count - 1) == 0 else { return "" }
+    return String(decoding: name.prefix { $0 != 0 }, as: UTF8.self)
 }
 
 enum MeshPlace {

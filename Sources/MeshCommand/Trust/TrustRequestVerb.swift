@@ -54,9 +54,6 @@ struct TrustRequestVerb: Verb {
     }
 
     private static func hostName() -> String {
-        var name = [CChar](repeating: 0, count: 256)
-        guard gethostname(&name, name.count - 1) == 0 else { return "" }
-        let text = String(decoding: name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
-        return text.lowercased().split(separator: ".").first.map(String.init) ?? ""
+        ownHostName().lowercased().split(separator: ".").first.map(String.init) ?? ""
     }
 }

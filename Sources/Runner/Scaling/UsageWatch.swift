@@ -3,6 +3,7 @@
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct UsageWatch {
     private struct Series {

@@ -45,7 +45,8 @@ extension ConfigurationKey {
             """
             What lies in the image's files and outlives the program: `data:/var/lib/data`, a volume that mesh keeps for the \
             namespace; `./www:/srv/www:ro`, a folder or file of the host's; `memory:/run:size=64m`, in memory alone; \
-            `memory/cache:/cache`, the same, shared by the workload's `programs`.
+            `memory/cache:/cache`, the same, shared by the workload's `programs`; `memory/docker.sock:/var/run/docker.sock`, \
+            mesh's read-only Docker API for the namespace.
             """,
             value: { .text($0.spelling) },
             replaces: { $0.target == $1.target },

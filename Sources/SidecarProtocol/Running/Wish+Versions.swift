@@ -13,7 +13,7 @@ extension Wish {
         var wish = self
         (wish.place, wish.needs, wish.surroundings, wish.source) = (PlaceSettings(), [], [], "")
         (wish.compiled, wish.statedLaunchVersion) = ([], nil)
-        wish.published = []
+        (wish.published, wish.labels) = ([], [])
         return CBOR.array([.bytes(wish.encoded()), .unsigned(turn)]).shortHash
     }
 

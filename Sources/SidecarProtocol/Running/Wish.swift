@@ -53,6 +53,8 @@ package struct Wish: Hashable, Sendable {
     package var statedLaunchVersion: UInt64?
     /// The ports that each host's gateway opens for it. They stand beside the config, and are no part of its version.
     package var published: [Publication] = []
+    /// `NAME=value`, for the Docker API; empty in projects that have none. They are no part of its version either.
+    package var labels: [String] = []
 
     package init(workload: WorkloadName, configuration: [UInt8], source: String, folder: String) {
         self.workload = workload
@@ -88,6 +90,7 @@ extension Wish {
         static let compiled: UInt64 = 82
         static let checks: UInt64 = 84
         static let published: UInt64 = 140
+        static let labels: UInt64 = 200
         static let launchVersion: UInt64 = 86
     }
 
@@ -108,6 +111,7 @@ extension Wish {
         if !needs.isEmpty { fields.known[Key.needs] = .array(needs.map(\.item)) }
         if place != PlaceSettings() { fields.known[Key.place] = place.item }
         if !volumes.isEmpty { fields.known[Key.volumes] = .array(volumes.map { .text($0) }) }
+        if !labels.isEmpty { fields.known[Key.labels] = .array(labels.map { .text($0) }) }
         if !paths.isEmpty { fields.known[Key.paths] = .array(paths.map { .text($0) }) }
         if !files.isEmpty { fields.known[Key.files] = .array(files.map(\.item)) }
         if schedule != Schedule() { fields.known[Key.schedule] = schedule.item }
@@ -125,7 +129,7 @@ extension Wish {
             canonical: bytes, of: "wish", keys: Key.namespace...Key.keepsLog,
             later: [
                 Key.health, Key.needs, Key.place, Key.volumes, Key.programs, Key.paths, Key.files,
-                Key.schedule, Key.readiness,
+                Key.schedule, Key.readiness, Key.labels,
                 Key.published, Key.compiled, Key.checks, Key.launchVersion,
             ]
         ).known
@@ -159,6 +163,7 @@ extension Wish {
                 for item in try fields.array(Key.checks, "checks") { checks.append(try ProgramChecks(item)) }
             }
             if fields[Key.volumes] != nil { volumes = try fields.texts(Key.volumes, "volumes") }
+            if fields[Key.labels] != nil { labels = try fields.texts(Key.labels, "labels") }
             if fields[Key.paths] != nil { paths = try fields.texts(Key.paths, "paths") }
             if fields[Key.files] != nil {
                 for item in try fields.array(Key.files, "files") { files.append(try CarriedFile(item)) }

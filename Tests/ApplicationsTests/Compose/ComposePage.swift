@@ -52,9 +52,29 @@ enum ComposePage {
         With `state: eventual` or `strong` no Redis is run: [mesh's own state](STATE.md) answers under the service's name, and
         all services that use it share it. With `schedule` a service runs at its times, as from cron.
 
+        ## The Docker API
+
+        A service that mounts `docker.sock` or `podman.sock` finds mesh's own socket there, never an engine's. It shows the
+        instances of the service's own project, on all hosts, as containers: `shop-web-1`, or by `container_name`.
+
+        | request | answer |
+        | --- | --- |
+        | `ps`, `inspect` | state, health, image, ports, labels, and the address by which this service reaches the other. No variables, no arguments of commands and no mounts, since they may hold secrets. Labels are shown as they are |
+        | `events` | `create`, `start`, `die`, `destroy` and `health_status`, within about a second, from the moment of the request on. A change of labels counts as a new container, and restarts no program |
+        | `logs` | with `follow`, `tail`, `since`, `until` and `timestamps`. Instances of a service on one host share a log. A log on another host needs an operator's key on this one, as `mesh logs` does |
+        | `stats` | processor time and memory of containers on this host; zeros for the others |
+        | `info`, `version`, `images`, `network ls` | the project's images, and one network. Every version of the API is taken |
+        | every request that writes; `cp`, `export`, `top`, volumes | 403; 404. So Watchtower and Portainer's buttons can't work: use `update:` and `mesh apply` |
+
+        The socket lasts as long as its service runs, and takes 128 connections at once. Hosts of earlier releases have an empty folder
+        in its place. It is tried with docker 28's client, Python's `docker` and Traefik 3.7.
+
         ## Traefik
 
-        Traefik reads labels from docker, which isn't here. `mesh plan` shows the Caddyfile that does the same by the services'
+        A Traefik of the same project follows the services' labels, by the Docker API. Name the port by a label or by `expose`: an
+        image's own ports are known only on hosts that have the image.
+
+        A Traefik of another project doesn't see them. `mesh plan` then shows the Caddyfile that does the same by the services'
         names, for the commonest of them: `Host`, `PathPrefix`, `stripprefix` and the port.
 
 
@@ -86,8 +106,8 @@ enum ComposePage {
             if case .otherwise(let how) = line.key.fate { text += "| \(short(line.path)) | \(how) |\n" }
         }
         return text
-            + "| sockets of docker and its like in `volumes` | left out: no container engine is here that could answer. "
-            + "Programs that only show containers run on without |\n"
+            + "| `docker.sock` and `podman.sock` in `volumes` | [mesh's Docker API](#the-docker-api) answers there. "
+            + "The sockets of containerd and CRI-O are left out |\n"
             + "| `/run/dbus`, `/run/systemd` and their like in `volumes` | left out: their sockets lead around the sidecar. "
             + "`x-mesh: {sockets: [PATH]}` lets the program have one |\n\n"
     }

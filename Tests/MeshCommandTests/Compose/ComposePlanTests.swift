@@ -68,7 +68,6 @@ struct ComposePlanTests {
     @Test(
         "what can't be had is refused at its line, with what to do",
         arguments: [
-            ("use_api_socket: true", "no container engine"),
             ("privileged: true", "host's own rights"),
             ("network_mode: host", "name its ports"), ("devices: [vendor.com/gpu=all]", "devices"),
             ("pid: host", "processes"),
@@ -153,7 +152,11 @@ struct ComposePlanTests {
             """)
         #expect(plan.refusals == [] && plan.workloads.map(\.service) == ["web"])
         let volumes = plan.configuration("web")?.image.volumes.map(\.spelling)
-        #expect(volumes == ["/run/udev:/u", "/dev/dri:/dev/dri", "/dev/ttyUSB0:/dev/modem"])
+        #expect(
+            volumes == [
+                "memory/docker.sock:/var/run/docker.sock", "/run/udev:/u", "/dev/dri:/dev/dri",
+                "/dev/ttyUSB0:/dev/modem",
+            ])
         #expect(plan.workloads.first?.isUnchecked == true)
         #expect(plan.fate("version") == .withoutEffect(.notes))
         #expect(plan.fate("services.web.cpu_shares") == .withoutEffect(.limits))

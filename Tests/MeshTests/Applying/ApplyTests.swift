@@ -27,11 +27,7 @@ struct ApplyTests {
         }
     }
 
-    private func runners(_ mesh: Mesh) throws -> [Int] {
-        try FileManager.default.contentsOfDirectory(atPath: "/proc").compactMap { Int($0) }.filter {
-            Link.target(of: "/proc/\($0)/exe") == mesh.bin + "/mesh-runner" && Processes.isAlive($0)
-        }
-    }
+    private func runners(_ mesh: Mesh) throws -> [Int] { try mesh.processes(of: "mesh-runner") }
 
     private func runner(_ mesh: Mesh) throws -> Int { try #require(try runners(mesh).first) }
 

@@ -40,6 +40,15 @@ enum Processes {
     }
 }
 
+extension Mesh {
+    /// Those of one of this mesh's own executables.
+    func processes(of executable: String) throws -> [Int] {
+        try FileManager.default.contentsOfDirectory(atPath: "/proc").compactMap { Int($0) }.filter {
+            Link.target(of: "/proc/\($0)/exe") == "\(bin)/\(executable)" && Processes.isAlive($0)
+        }
+    }
+}
+
 enum ProcessFile {
     /// A file of /proc, whose length is told as zero; empty where it can't be read.
     static func read(_ path: String) -> String {

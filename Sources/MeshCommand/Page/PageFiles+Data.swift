@@ -1,0 +1,176 @@
+// The page's script, first part: it fetches the verbs' JSON, and joins it into hosts, services and calls.
+
+extension PageFiles {
+    static let dataScript = #"""
+        'use strict';
+        // By route: the last answer's JSON values and complaints, and when the next question is due.
+        const sources = new Map();
+        const pauses = {ps: 2, logs: 2, hosts: 4, status: 10, why: 10, history: 10, edges: 15};
+        const session = {host: '', skew: 0, trouble: ''};
+
+        const chosen = () => /^#[a-z0-9-]+\/[a-z0-9-]+$/.test(location.hash) ? location.hash.slice(1) : '';
+        const values = route => sources.get(route)?.values ?? [];
+        const isLoaded = route => sources.get(route)?.values !== undefined;
+        const hasBegun = () => isLoaded('ps') && isLoaded('hosts');
+        const now = () => Date.now() + session.skew;
+
+        function routes() {
+          const name = chosen();
+          return ['ps', 'hosts', 'status', 'edges', 'why']
+            .concat(name ? [`logs?name=${name}`, `history?name=${name}`] : ['history']);
+        }
+
+        async function load(route, source) {
+          const began = Date.now();
+          source.due = Infinity;
+          try {
+            const response = await fetch(route);
+            const [first, ...lines] = (await response.text()).split('\n');
+            if (!response.ok) {
+              session.trouble = first;
+            } else {
+              const facts = JSON.parse(first);
+              Object.assign(session, {host: facts.host, skew: facts.now * 1000 + 500 - Date.now(), trouble: ''});
+              source.errors = facts.errors.trim();
+              source.values = lines.flatMap(line => { try { return [JSON.parse(line)]; } catch { return []; } });
+            }
+          } catch {
+            session.trouble = 'mesh page has ended, or can’t be reached. This is the last that it showed.';
+          }
+          // A slow question is asked less often, so that the page never keeps a host busy.
+          source.due = Date.now() + Math.max(pauses[route.split('?')[0]] * 1000, (Date.now() - began) * 4);
+          render();
+        }
+
+        function refresh() {
+          if (document.hidden && sources.size) return;
+          const wanted = routes();
+          for (const route of sources.keys()) if (!wanted.includes(route)) sources.delete(route);
+          // The first view has the host's processors to itself.
+          for (const route of hasBegun() ? wanted : ['ps', 'hosts']) {
+            if (!sources.has(route)) sources.set(route, {due: 0});
+            if (sources.get(route).due <= Date.now()) load(route, sources.get(route)).then(refresh);
+          }
+        }
+
+        const isOwn = name => name.startsWith('mesh/');
+        const nameOf = identity => (identity ?? '').replace(/^spiffe:\/\/[^/]*\/ns\/([^/]+)\/w\//, '$1/');
+
+        function condition(entry) {
+          const health = entry.health?.state, hasFailed = entry.last_end && !/^exit code 0\b/.test(entry.last_end);
+          switch (entry.state) {
+            case 'running':
+              if (health === 'unhealthy') return ['bad', 'unhealthy'];
+              if (health === 'starting') return ['warn', 'starting'];
+              if (entry.span_ms < 30000 && entry.restarts && hasFailed) return ['warn', 'restarted'];
+              return entry.ready === false ? ['warn', 'not ready'] : ['ok', health ?? 'running'];
+            case 'waiting': return ['bad', entry.waits || !entry.last_end ? 'waiting' : 'restarting'];
+            case 'ended':
+              if (hasFailed) return ['bad', 'failed'];
+              return ['idle', entry.next_run ? 'scheduled' : 'completed'];
+            case 'stopped': case 'completed': return ['idle', entry.state];
+            default: return ['warn', entry.state];
+          }
+        }
+
+        function knownHosts() {
+          const listed = values('hosts')[0] ?? [];
+          const own = listed.some(host => host.own) ? [] : [{host: session.host, own: true}];
+          return own.concat(listed).map(host => ({...host, here: host.own || host.here}));
+        }
+
+        function knownServices(hosts) {
+          const own = hosts.find(host => host.own).host, ps = values('ps')[0] ?? {};
+          const silent = new Set(hosts.filter(host => !host.here).map(host => host.host));
+          const services = (ps.workloads ?? []).map(entry => {
+            const host = entry.host ?? (entry.state === 'stopped' ? '' : own);
+            const [tone, state] = silent.has(host) ? ['bad', 'host is silent'] : condition(entry);
+            const isTimed = entry.state !== 'waiting' && entry.span_ms > 0;
+            return {
+              name: entry.workload, label: entry.workload + (entry.instance > 1 ? `.${entry.instance}` : ''),
+              runs: entry.state === 'running' && !silent.has(host),
+              host, tone, state, span: isTimed ? entry.span_ms : null, restarts: entry.restarts, next: entry.next_run,
+              note: entry.waits ? `waits ${entry.waits}` : entry.health?.reason ?? entry.last_end ?? '',
+            };
+          });
+          for (const work of ps.waiting ?? []) {
+            const known = services.filter(service => service.name === work.workload);
+            const facts = {tone: 'bad', state: 'waiting', runs: false, note: work.reason, advice: work.advice};
+            for (const service of known) Object.assign(service, facts);
+            if (!known.length) services.push({name: work.workload, label: work.workload, host: work.host ?? '', ...facts});
+          }
+          const kept = new Set(services.map(service => service.name));
+          for (const instance of values('status')[0]?.instances ?? []) {
+            if (kept.has(instance.workload) || isOwn(instance.workload)) continue;
+            services.push({
+              name: instance.workload, label: instance.workload, host: instance.host ?? own, runs: true,
+              tone: instance.ready ? 'ok' : 'warn', state: instance.ready ? 'running' : 'not ready',
+              span: instance.uptime_seconds * 1000, note: instance.error ?? 'started by mesh-launch',
+            });
+          }
+          return services.sort((a, b) => a.label.localeCompare(b.label, 'en', {numeric: true}));
+        }
+
+        // One for each caller and callee, over all ports and hosts. mesh's own traffic is left out.
+        function knownCalls() {
+          const calls = new Map();
+          for (const edge of values('edges')[0]?.edges ?? []) {
+            const [from, to] = [edge.from, edge.to].map(nameOf);
+            if ([from, to].some(name => !name || isOwn(name) && name !== 'mesh/gateway')) continue;
+            const key = `${from} ${to}`;
+            if (!calls.has(key)) calls.set(key, {from, to, ports: new Set(), flows: 0, bytes: 0, denied: 0, last: ''});
+            const call = calls.get(key);
+            if (edge.port) call.ports.add(edge.port + (edge.protocol === 'udp' ? '/udp' : ''));
+            call.flows += edge.flows;
+            call.bytes += edge.bytes_to_callee + edge.bytes_to_caller;
+            call.denied += edge.denied + edge.refused;
+            if (edge.last > call.last) call.last = edge.last;
+          }
+          return [...calls.values()].sort((a, b) => (a.from + ' ' + a.to).localeCompare(b.from + ' ' + b.to));
+        }
+
+        function knownRefusals() {
+          return (values('why')[0]?.refusals ?? [])
+            .map(refusal => ({...refusal, caller: nameOf(refusal.from) || refusal.workload, callee: nameOf(refusal.to)}))
+            .filter(refusal => !isOwn(refusal.caller) || refusal.caller === 'mesh/gateway');
+        }
+
+        function knownEvents(route) {
+          return values(route).flatMap(value => value.time ? [value] : Object.values(value).flat())
+            .filter(event => event?.time).reverse().sort((a, b) => b.time.localeCompare(a.time));
+        }
+
+        // Rows of names: each callee stands behind its callers, but for calls that close a circle.
+        function layers(calls) {
+          const names = [...new Set(calls.flatMap(call => [call.from, call.to]))];
+          const callees = name => calls.filter(call => call.from === name).map(call => call.to);
+          const order = [], seen = new Set();
+          const visit = name => {
+            if (seen.has(name)) return;
+            seen.add(name);
+            callees(name).forEach(visit);
+            order.unshift(name);
+          };
+          names.filter(name => !calls.some(call => call.to === name)).concat(names).forEach(visit);
+          const depth = new Map(names.map(name => [name, 0])), rows = [];
+          order.forEach((name, place) => {
+            (rows[depth.get(name)] ??= []).unshift(name);
+            for (const callee of callees(name)) {
+              if (order.indexOf(callee) > place) depth.set(callee, Math.max(depth.get(callee), depth.get(name) + 1));
+            }
+          });
+          // Near its callers, so that few lines cross.
+          const height = new Map();
+          for (const row of rows) {
+            const pull = name => {
+              const heights = calls.filter(call => call.to === name && height.has(call.from)).map(call => height.get(call.from));
+              return heights.reduce((sum, value) => sum + value, 0) / (heights.length || 1);
+            };
+            row.sort((a, b) => pull(a) - pull(b));
+            row.forEach((name, place) => height.set(name, place - row.length / 2));
+          }
+          return rows;
+        }
+
+        """#
+}
