@@ -239,7 +239,9 @@ let package = Package(
             ], swiftSettings: house),
         .testTarget(
             name: "RunnerTests",
-            dependencies: ["Placement", "Runner", "Primitives", "SeededInput", "SidecarProtocol"],
+            dependencies: [
+                "Placement", "Runner", "Primitives", "SeededInput", "SidecarProtocol", "SystemIO",
+            ],
             swiftSettings: house),
         // The built executables with real programs.
         .testTarget(

@@ -2,6 +2,7 @@
 
 import ArgumentParser
 import Glibc
+import Placement
 
 /// The process of the `mesh` command.
 package enum MeshProcess {
@@ -12,6 +13,7 @@ package enum MeshProcess {
             BlobServer.run(CommandLine.arguments[2])
         }
         DockerAPI.runIfNamed(Array(CommandLine.arguments.dropFirst()))
+        if CommandLine.arguments.dropFirst().elementsEqual([AlertMessage.verb]) { AlertDelivery.run() }
         VolumeProcesses.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         do {
             if let complaint = WrongVerb.complaint(CommandLine.arguments.dropFirst()) { throw complaint }
@@ -46,7 +48,7 @@ struct Mesh: ParsableCommand {
             Apply.self, Plan.self, Ps.self, Exec.self, Run.self, Stop.self, Restart.self, Rm.self,
             Rollback.self, ImageNoun.self, VolumeNoun.self, Status.self, Logs.self, Flows.self, Tap.self,
             Trace.self, Edges.self, Page.self,
-            RecordsNoun.self,
+            RecordsNoun.self, History.self, AlertsNoun.self,
             Whois.self, Why.self, Explain.self, Ping.self, Forward.self, Top.self, DrillNoun.self,
             BundleVerb.self, Metrics.self, Check.self, Reload.self, Shutdown.self, PolicyNoun.self, Lock.self,
             Unlock.self, Split.self, IdentityNoun.self, StateNoun.self, NodeNoun.self, Invite.self, Join.self,

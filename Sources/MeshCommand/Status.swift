@@ -24,39 +24,49 @@ struct Status: Verb {
             try workload.map { (name) throws(Complaint) in try Instance.named(name, in: paths) }
             ?? Instance.all(in: paths)
         let exitCode: Int32 = instances.allSatisfy(\.isReady) ? 0 : 1
+        let host = HostFigures(paths)
+        let programs = instances.map { ProgramFigures($0, host) }
         if options.json {
-            let list = JSON.list(instances.map(\.asJSON))
+            let list = JSON.list(
+                zip(instances, programs).map {
+                    $1.isKnown ? $0.asJSON.adding(["program": $1.json]) : $0.asJSON
+                })
             return Answer(text: "\(JSON.object(["instances": list]))\n", exitCode: exitCode)
         }
         guard !instances.isEmpty else {
-            return Answer(text: "No workload runs in \(paths.runtime). Start one with mesh-launch.\n")
+            return Answer(
+                text: "No workload runs in \(paths.runtime). Start one with mesh-launch.\n"
+                    + host.troubleLines)
         }
-        var text = Status.table(instances)
+        var text = Status.table(instances, programs) + (workload == nil ? host.troubleLines : "")
         text += instances.filter { $0.stateTrouble?.stops == true || workload != nil }.map(\.toldTrouble)
             .joined()
-        if workload != nil { text += instances.map(Status.details).joined() }
+        if workload != nil { text += zip(instances, programs).map(Status.details).joined() }
         return Answer(text: text, exitCode: exitCode)
     }
 
-    private static func table(_ instances: [Instance]) -> String {
-        var table = Table([
-            "WORKLOAD", "VERSION", "INSTANCE", "STATE", "DATAPATH", "SERVES", ">PEERS", ">FLOWS",
-            ">UP", "CERTIFICATE",
-        ])
-        for instance in instances {
+    private static func table(_ instances: [Instance], _ programs: [ProgramFigures]) -> String {
+        let hasPrograms = programs.contains(where: \.isKnown)
+        var table = Table(
+            [
+                "WORKLOAD", "VERSION", "INSTANCE", "STATE", "DATAPATH", "SERVES", ">PEERS", ">FLOWS",
+                ">UP", "CERTIFICATE",
+            ] + (hasPrograms ? [">MEMORY", ">RESTARTS", "HEALTH"] : []))
+        for (instance, program) in zip(instances, programs) {
             let report = instance.report
             let serves = report["serves"].list.compactMap(\.text).joined(separator: ",")
-            table.add([
-                instance.workload, report["version"].text ?? "-", instance.label, instance.state,
-                report["datapath"].text ?? "-", serves.isEmpty ? "-" : serves,
-                "\(report["peers"].list.count)", report["flows_open"].integer.map(String.init) ?? "-",
-                Amount.span(seconds: report["uptime_seconds"].integer), instance.certificateState,
-            ])
+            table.add(
+                [
+                    instance.workload, report["version"].text ?? "-", instance.label, instance.state,
+                    report["datapath"].text ?? "-", serves.isEmpty ? "-" : serves,
+                    "\(report["peers"].list.count)", report["flows_open"].integer.map(String.init) ?? "-",
+                    Amount.span(seconds: report["uptime_seconds"].integer), instance.certificateState,
+                ] + (hasPrograms ? [program.memory, program.restarts, program.health] : []))
         }
         return table.text
     }
 
-    private static func details(_ instance: Instance) -> String {
+    private static func details(_ instance: Instance, _ program: ProgramFigures) -> String {
         let report = instance.report
         var facts = Table(["", ""])
         facts.add(["identity", report["identity"].text ?? "-"])
@@ -66,6 +76,7 @@ struct Status: Verb {
             report["\(name)_pid"].integer.map { "\(name) \($0)" }
         }
         facts.add(["processes", processes.joined(separator: ", ")])
+        for fact in program.facts { facts.add(fact) }
         facts.add(["certificate until", report["certificate"]["not_after"].text ?? "-"])
         let head = report["policy_head"]
         let epochs = [

@@ -56,8 +56,11 @@ package struct PressureWatch: Sendable {
             memoryStall = word(after: "some", in: stalls)?.split(separator: "=").last.flatMap { Double($0) }
         }
 
+        /// The disk is nearly full with less room than this.
+        package var diskReserve: UInt64 { min(diskTotal / 20, 5 << 30) }
+
         var cause: HostPressure.Cause? {
-            if diskFree < min(diskTotal / 20, 5 << 30) { return .disk }
+            if diskFree < diskReserve { return .disk }
             // A program that stalls at a limit of its own leaves the host's memory free.
             let isShort =
                 memoryStall.map { $0 >= 10 && memoryAvailable < memoryTotal / 10 }

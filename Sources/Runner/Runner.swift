@@ -36,6 +36,8 @@ final class Runner {
         case fetch(WorkloadName, pidfd: Int32)
         /// The end of `mesh image update`.
         case update(Placing, pidfd: Int32)
+        /// The end of the delivery of an alert.
+        case delivery(pidfd: Int32)
     }
 
     let files: KeptFiles
@@ -48,6 +50,9 @@ final class Runner {
     var timetable = Timetable()
     var scaling = Scaling()
     var gateway = GatewayWatch()
+    var history: HistoryState
+    var alerting: Alerting
+    var troubles: HostTroubles
     /// For the orders of this host alone.
     let own: Placing
     /// For the domain's; nil where this host takes no part in one.
@@ -88,6 +93,9 @@ final class Runner {
         own = Placing(own: files.paths, log: log)
         instances = InstanceSearch(paths: files.paths)
         volumeUses = VolumeUses(paths: files.paths)
+        (history, alerting) = (HistoryState(files.paths), Alerting(files.paths))
+        troubles = HostTroubles(
+            files.paths, known: alerting.status.troubles.filter { [own] in $0.host == own.host })
         watch(listener, as: .listener)
         watch(signals, as: .signals)
     }
@@ -119,6 +127,7 @@ final class Runner {
                 carryOut(keeper.close(at: Runner.now()))
             }
             killLateEndings(at: Runner.now())
+            tendHistory(at: Runner.now())
             volumeAgent.tend(own, placing, launch, at: Runner.now())
             if isEnding || isClosing && !keeper.kept.values.contains(where: \.phase.isEnding) { return }
             if isIdle(at: Runner.now()) { return }
@@ -130,7 +139,7 @@ final class Runner {
     }
 
     private func isIdle(at now: MonotonicTime) -> Bool {
-        guard keeper.kept.isEmpty, own.placer.sheet.claims.isEmpty, clients == 0 else {
+        guard keeper.kept.isEmpty, own.placer.sheet.claims.isEmpty, clients == 0, !alerting.isOn else {
             idleUntil = nil
             return false
         }
@@ -144,7 +153,7 @@ final class Runner {
         let leanAt = isLean ? nil : now + .seconds(5)
         let times = [
             keeper.next, nextEnding, own.next, placing?.next, nextScheduled(at: now), scaling.next, idleUntil,
-            leanAt, volumeAgent.next(at: now), placing?.leases.next, gateway.looksAt,
+            nextHistory(at: now), leanAt, volumeAgent.next(at: now), placing?.leases.next, gateway.looksAt,
         ]
         guard let next = times.compactMap({ $0 }).min() else { return -1 }
         let left = next - now
@@ -185,6 +194,9 @@ final class Runner {
             sources[token] = nil
             close(pidfd)
             updateEnded(placing)
+        case .delivery(let pidfd)?:
+            sources[token] = nil
+            close(pidfd)
         case nil: return
         }
     }
@@ -222,6 +234,7 @@ final class Runner {
         let process = pidfd >= 0 ? record?.process : nil
         if let process { watch(pidfd, as: .launch(name, process: process, pidfd: pidfd)) }
         if process != nil { volumeUses.note(known.wish.volumes, at: Runner.wall()) }
+        if process == nil { recordLoss(of: name) }
         let end = process == nil ? files.end(of: name.workload) : nil
         // Another host may run by now what the domain had placed here.
         let isTheirs =
@@ -282,11 +295,13 @@ final class Runner {
                 waitpid(process, nil, 0)
                 throw failure
             }
+            recordStart(of: entry)
             keeper.started(name, process: process, at: Runner.now())
             volumeUses.note(wish.volumes, at: Runner.wall())
             watch(pidfd, as: .launch(name, process: process, pidfd: pidfd))
         } catch {
             log("\(name): \(error)")
+            recordEnd(.notStarted(error.description), of: name)
             carryOut(keeper.ended(name, .notStarted(error.description), at: Runner.now()))
         }
     }
@@ -304,6 +319,7 @@ final class Runner {
         let said = Output.lastWords(of: name.workload, files.at(name.number))
         let end = isChild ? ProcessEnd(waitStatus: status, said: said) : .unseen
         if case .running? = keeper.kept[name]?.phase { log("\(name) ended: \(end.text)") }
+        recordEnd(end, of: name, said: said)
         carryOut(keeper.ended(name, end, at: Runner.now()))
         // It isn't started again, by the next runner neither.
         if isChild, let kept = keeper.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
@@ -408,7 +424,9 @@ final class Runner {
             placing?.enterStore()
         case .told(let key, let value):
             if relay == token { placing?.hear(key, value, at: Runner.now(), log) }
-        default: return client.send(answer(request))
+        default:
+            history.client = client.socket
+            return client.send(answer(request))
         }
         return true
     }

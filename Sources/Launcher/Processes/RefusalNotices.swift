@@ -1,7 +1,9 @@
-// What the mesh refused the program, in a line for the person who started it at a terminal.
+// What the mesh refused the program, in a line for the person who started it at a terminal, or for its runner's history.
 
 import Glibc
 import Primitives
+import SidecarProtocol
+import SystemIO
 
 /// Lines for a terminal's user. Where standard error is anything else, nothing is written: the records have
 /// it, and `mesh why` tells it.
@@ -11,12 +13,34 @@ struct RefusalNotices {
     /// Of programs that draw on the terminal: for the end.
     private var kept: [String] = []
 
+    /// Nil for a launch that no runner keeps.
+    private let history: (file: String, workload: WorkloadName)?
+    private var allowance = Allowance(burst: Limits.refusalNoticesMaximum, perSecond: 1)
+
+    init(_ plan: LaunchPlan) {
+        let isKept = getenv(MeshPaths.instanceNumberName) != nil
+        history = isKept ? (plan.paths.refusedCallsFile, plan.configuration.workload) : nil
+    }
+
     /// Says each once: at once, or at the end where the program has taken the terminal for itself.
     mutating func tell(_ what: String) {
+        record(what)
         guard isTerminal, told.count < Limits.refusalNoticesMaximum, told.insert(what).inserted else {
             return
         }
         if RefusalNotices.isFree { StandardStreams.complain(what) } else { kept.append(what) }
+    }
+
+    private mutating func record(_ what: String) {
+        guard let (path, name) = history, allowance.take(at: MonotonicTime(nanoseconds: Clock.nanoseconds()))
+        else { return }
+        let file = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
+        guard file >= 0 else { return }
+        defer { close(file) }
+        guard lseek(file, 0, SEEK_END) < Limits.refusedCallsBytesMaximum else { return }
+        let text = what.prefix(400).filter { !$0.isNewline }
+        _ = FileBytes.write(
+            Array("\(Clock.wall().milliseconds) \(name.namespace) \(name.name) \(text)\n".utf8), to: file)
     }
 
     func finish() { for what in kept { StandardStreams.complain(what) } }
@@ -33,4 +57,6 @@ struct RefusalNotices {
 extension Limits {
     /// Lines about refusals that one launch writes to a terminal.
     package static let refusalNoticesMaximum = 16
+    /// Of the refusals that wait for a runner.
+    static let refusedCallsBytesMaximum = 64 << 10
 }

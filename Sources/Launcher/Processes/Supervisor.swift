@@ -42,7 +42,7 @@ final class Supervisor {
     private(set) var start: Int32
     private var notify: NotifyRelay?
     private(set) var docker: DockerSocket?
-    private(set) var refusals = RefusalNotices()
+    private(set) var refusals: RefusalNotices
     private var log: OutputLog?
     /// Of a workload with several programs, once it runs.
     private var group: ProgramGroup?
@@ -88,6 +88,7 @@ final class Supervisor {
         docker = launched.docker
         self.sidecar = sidecar
         ports = GatewayPorts(plan)
+        refusals = RefusalNotices(plan)
         readyBy = Clock.nanoseconds() &+ Supervisor.patience
         for descriptor in [builderChannel, initChannel] { Descriptors.makeNonBlocking(descriptor) }
     }

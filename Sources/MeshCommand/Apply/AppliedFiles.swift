@@ -17,6 +17,8 @@ struct AppliedFiles {
     /// Kubernetes' manifests among them, where there are any.
     private(set) var manifests: AppliedManifests?
 
+    private(set) var alerts: AppliedAlerts?
+
     private let trustDomain: String?
     private let searchPath: String
 
@@ -48,7 +50,7 @@ struct AppliedFiles {
                 }
                 continue
             }
-            let before = workloads.count + composed.count + grouped.count
+            let before = workloads.count + composed.count + grouped.count + (alerts == nil ? 0 : 1)
             // A Procfile is for hosts without containers, and says the same.
             let project = FileStatus(real + "/Procfile") == nil ? ComposeFolder.project(in: real) : nil
             if let project { composed.append(project) }
@@ -62,7 +64,7 @@ struct AppliedFiles {
                     try add(file, as: file, isFound: true)
                 }
             }
-            guard workloads.count + composed.count + grouped.count > before else {
+            guard workloads.count + composed.count + grouped.count + (alerts == nil ? 0 : 1) > before else {
                 throw Complaint(
                     "the folder \(path) has no file that names a workload",
                     fix: "name a file, or begin one with \"mesh: 1\"", exitCode: 2)
@@ -118,6 +120,11 @@ struct AppliedFiles {
     ) throws {
         let bytes = try ConfigurationSource.content(path)
         let folder = String(source[..<(source.lastIndex(of: "/") ?? source.startIndex)])
+        if bytes.contains("alerts".utf8), ConfigurationKind(bytes) == .alerts,
+            !isFound || bytes.contains("mesh:".utf8)
+        {
+            return try add(alerts: bytes, of: source)
+        }
         let isOurs = AppliedFiles.isOurs(bytes)
         let found: [AppliedWorkload]
         if !isOurs,
@@ -136,6 +143,15 @@ struct AppliedFiles {
             workload.wish.surroundings = AppliedFiles.surroundings()
             workloads.append(workload)
         }
+    }
+
+    private mutating func add(alerts bytes: [UInt8], of source: String) throws {
+        if let other = alerts?.source, other != source {
+            throw Complaint(
+                "\(other) and \(source) both have alerts", fix: "put all receivers into one file", exitCode: 2
+            )
+        }
+        alerts = AppliedAlerts(source: source, receivers: try AlertsFile.compile(bytes, file: source))
     }
 
     /// Whether a key `mesh` stands before all others, and the file isn't a node's.

@@ -1,4 +1,5 @@
 import Applications
+import Placement
 import Primitives
 import SidecarProtocol
 

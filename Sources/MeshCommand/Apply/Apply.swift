@@ -52,6 +52,7 @@ struct Apply: Verb {
         var applied = try AppliedFiles(files, trustDomain: trustDomain, options: compose, place: paths)
         try applied.compose?.refuse()
         try applied.compose?.refuseStrangers(in: paths)
+        try applied.alerts?.refuse(options.place, isTrial: diff)
         try OwnedNames.refuse(
             AppliedPlaces.complete(applied.workloads, on: host), options.place, isTrial: diff)
         if !diff { try ComposeNeeds(paths: paths, isAnew: pull).complete(applied.workloads) }
@@ -66,11 +67,12 @@ struct Apply: Verb {
             workloads, options.place, trustDomain: trustDomain, isTrial: diff, hasGuests: invitation != nil)
         var outcomes = KeptOutcomes()
         if diff { deployment.plan(&outcomes) } else { try deployment.carryOut(&outcomes) }
+        let alertNotes = try applied.alerts?.carryOut(options.place, isTrial: diff, &outcomes) ?? []
         let advice = !diff && deployment.isNew ? Comeback().advice : nil
         var answer = outcomes.answer(json: options.json)
         answer.warning =
             (invitation?.warning ?? "") + Apply.notes(applied)
-            + deployment.notes.map { Table.visible($0) + "\n" }.joined()
+            + (deployment.notes + alertNotes).map { Table.visible($0) + "\n" }.joined()
             + (needs.notes + (applied.compose?.leftovers(in: paths) ?? [])
             + HostLimits.notes(on: workloads.map(\.configuration))
             + TakeoverReport.notes(on: workloads.map(\.wish), paths)).map { Table.visible($0) + "\n" }

@@ -1,5 +1,6 @@
-// What a spec changes of the one before it, and what that takes. Typed configs are compared, never their texts.
+// What a spec changes of the one before it, and what that takes.
 
+import Placement
 import Primitives
 import SidecarProtocol
 
@@ -18,30 +19,15 @@ enum WishChange: Equatable {
             self = .new
             return
         }
-        guard var before = old.readConfiguration(trustDomain: trustDomain) else {
+        guard let before = old.readConfiguration(trustDomain: trustDomain) else {
             self = .restart(["its config"])
             return
         }
-        let wish = new.wish
-        var after = new.configuration
-        (before.place, after.place) = (old.place, wish.place)
-        let keys = ConfigurationKey.all.filter { $0.differs(before, after) }
-        var fixed = keys.filter(\.needsStart).map(\.name)
-        if old.folder != wish.folder { fixed.append("its folder") }
-        if old.ownEnvironment != wish.ownEnvironment { fixed.append("its variables") }
-        if wish.images.differs(from: old.images) { fixed.append("its image") }
-        if old.preparation != wish.preparation { fixed.append("what comes before its start") }
-        if old.files != wish.files { fixed.append("its files") }
-        if old.schedule.isSet != wish.schedule.isSet { fixed.append("schedule") }
-        var names = keys.map(\.name)
-        if old.published != wish.published, !names.contains("publish") { names.append("publish") }
-        if old.labels != wish.labels { names.append("labels") }
-        if old.patience != wish.patience { names.append("its stop timeout") }
-        if old.health != wish.health, !names.contains("health") { names.append("health") }
-        if !fixed.isEmpty {
-            self = .restart(fixed)
+        let found = SpecDifference(from: old, before, to: new.wish, new.configuration)
+        if !found.fixed.isEmpty {
+            self = .restart(found.fixed)
         } else {
-            self = names.isEmpty ? .none : keys.contains { $0.change == .live } ? .live(names) : .kept(names)
+            self = found.names.isEmpty ? .none : found.isLive ? .live(found.names) : .kept(found.names)
         }
     }
 
@@ -61,8 +47,4 @@ enum WishChange: Equatable {
         case .restart(let keys): "would be started anew, for \(keys.joined(separator: ", "))"
         }
     }
-}
-
-extension ConfigurationKey {
-    var needsStart: Bool { change == .fixed || change == .atNextStart }
 }

@@ -23,6 +23,7 @@ struct Check: Verb {
         findings += InstanceChecks.findings(paths)
         findings += VolumeChecks.findings(paths)
         findings += PolicyChecks.findings(paths)
+        findings += StoredAlerts.findings(paths)
         let exitCode: Int32 = findings.contains { $0.state == .bad } ? 1 : 0
         if options.json {
             let list = JSON.list(findings.map(\.json))

@@ -46,6 +46,9 @@ struct ConfigCheck: Verb {
         case .node:
             _ = try NodeConfigurationCompiler.compile(bytes, file: file)
             return ("the file is a node's, and fine", [])
+        case .alerts:
+            _ = try AlertsFile.compile(bytes, file: file)
+            return ("the file has alerts, and is fine", [])
         case .policy:
             _ = try PolicyFileArgument.compile(bytes, file, .current())
             return ("the file is a policy, and fine", [])

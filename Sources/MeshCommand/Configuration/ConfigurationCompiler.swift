@@ -70,6 +70,11 @@ package struct ConfigurationCompiler {
                 line: line, "the file is a node's, not a workload's, since it names no workload",
                 fix: "leave it to mesh-node, or add \"workload: NAME\" and take seeds out")
         }
+        if let key = pairs.first(where: { $0.key.text == "alerts" })?.key {
+            throw ConfigurationProblem(
+                line: key.line, "alerts are the whole domain's, not a workload's",
+                fix: "give them a file of their own, with \"mesh: 1\" and alerts: alone, and mesh apply that")
+        }
         var values = try keyed(
             pairs, known: ConfigurationKey.all.map(\.name), what: "a config file")
         try ConfigurationCompiler.checkSchema(pairs.first, line: line)

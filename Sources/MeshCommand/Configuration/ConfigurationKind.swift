@@ -6,6 +6,7 @@ enum ConfigurationKind {
     case workload
     case node
     case policy
+    case alerts
 
     /// What can't be read is taken for a workload's, whose compiler says why.
     init(_ bytes: [UInt8]) {
@@ -24,6 +25,8 @@ enum ConfigurationKind {
         let isOfNode = names.isSubset(of: NodeConfigurationCompiler.keys) && names.count > 1
         if names.contains("mesh-policy") {
             self = .policy
+        } else if names.contains("alerts"), !names.contains("workload"), !names.contains("command") {
+            self = .alerts
         } else {
             self = !names.contains("workload") && (isOfNode || names.contains("seeds")) ? .node : .workload
         }

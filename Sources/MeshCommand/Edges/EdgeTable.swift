@@ -153,7 +153,8 @@ struct EdgeTable {
 extension Edge {
     /// As people read it: without the trust domain.
     static func name(_ identity: String) -> String {
-        (try? SPIFFEIdentity(parsing: identity))?.workload?.description ?? identity
+        guard !identity.isEmpty else { return "outside/clients" }
+        return (try? SPIFFEIdentity(parsing: identity))?.workload?.description ?? identity
     }
 
     var label: String {

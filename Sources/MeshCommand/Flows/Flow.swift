@@ -63,9 +63,11 @@ struct FlowTable {
     /// - Parameter ends: whose sidecars tell of it.
     mutating func add(_ flow: Flow, seenBy ends: [String]) {
         let cells = FlowTable.cells(flow, ends.first ?? "")
+        // SENT is from FROM to TO, whichever end tells it.
+        let amounts = flow.json["direction"].text == "inbound" ? [cells[7], cells[6]] : [cells[6], cells[7]]
         let row =
-            [flow.place("src"), flow.tried ?? "\(flow.place("dst")):\(flow.service)"] + cells[6..<9]
-            + [String(flow.id.prefix(8))]
+            [flow.place("src"), flow.tried ?? "\(flow.place("dst")):\(flow.service)"] + amounts
+            + [cells[8], String(flow.id.prefix(8))]
         table.add(
             isEnded
                 ? [time(cells[0]), cells[1]] + row + [cells[10]]

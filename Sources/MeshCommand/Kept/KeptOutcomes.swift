@@ -7,6 +7,12 @@ struct KeptOutcomes {
     private var lines: [String] = []
     private var failures: [String] = []
     private var members: [JSON] = []
+    private var alerts: [JSON.Member] = []
+
+    mutating func add(alerts outcome: String) {
+        lines.append("alerts: \(Table.visible(outcome))\n")
+        alerts = [JSON.Member(key: "alerts", value: .text(outcome))]
+    }
 
     /// mesh's own workloads belong to others, and are told only where they fail.
     mutating func add(_ workload: WorkloadName, _ outcome: String, on hosts: [String] = []) {
@@ -51,7 +57,9 @@ struct KeptOutcomes {
     func answer(json: Bool) -> Answer {
         let exitCode: Int32 = failures.isEmpty ? 0 : 1
         return json
-            ? Answer(text: "\(JSON.object(["workloads": .list(members)]))\n", exitCode: exitCode)
+            ? Answer(
+                text: "\(JSON.object([.init(key: "workloads", value: .list(members))] + alerts))\n",
+                exitCode: exitCode)
             : Answer(text: lines.joined(), exitCode: exitCode, warning: failures.joined())
     }
 }

@@ -54,6 +54,7 @@ struct Metrics: Verb {
         let answers = AdminClient.ask(instances.map { ($0.socket, .get("/metrics")) })
         var parts: [(labels: [(name: String, value: String)], text: String)] = []
         var isWhole = true
+        let host = HostFigures(paths)
         for (instance, answer) in zip(instances, answers) {
             let text = (try? answer.get()).flatMap { $0.isOK ? $0.text : nil }
             if text == nil { isWhole = false }
@@ -68,9 +69,9 @@ struct Metrics: Verb {
                     [
                         ("workload", instance.workload), ("instance", instance.label),
                         ("mesh_instance", instance.label),
-                    ], up + (text ?? "")
+                    ], up + ProgramFigures(instance, host).metrics + (text ?? "")
                 ))
         }
-        return (PrometheusText.merged(parts), isWhole)
+        return (PrometheusText.merged(parts + [([], host.metrics)]), isWhole)
     }
 }

@@ -96,7 +96,7 @@ enum PrometheusText {
         return merged.values.sorted { $0.name < $1.name }.map(\.text).joined()
     }
 
-    fileprivate static func quoted(_ text: String) -> String {
+    static func quoted(_ text: String) -> String {
         var out = "\""
         for character in text {
             switch character {

@@ -46,7 +46,10 @@ enum WrongVerb {
             ),
             (["enter", "attach", "shell", "ssh"], "mesh exec -it NAME bash is a shell in a workload"),
             (["log", "output"], "use mesh logs NAME"),
-            (["events", "watch", "follow"], "use mesh tap NAME, or mesh flows --watch"),
+            (
+                ["events", "watch", "follow"],
+                "use mesh tap NAME, or mesh flows --watch; mesh history has starts and ends"
+            ),
             (["stats"], "use mesh top"),
             (["port-forward", "portforward", "tunnel", "proxy", "port"], "use mesh forward NAME:PORT"),
             (["revoke", "renew"], "use mesh identity revoke, or mesh identity renew"),

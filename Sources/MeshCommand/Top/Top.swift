@@ -6,7 +6,8 @@ struct Top: Verb {
         abstract: "Watch the workloads that run here: their flows, traffic, processor time and memory.",
         discussion: """
             Redraws until interrupted; without a terminal it prints one table after another. Rates are those of \
-            the time since the last drawing; with --once, those since each sidecar began.
+            the time since the last drawing; with --once, those since each sidecar began. CPU% and MEMORY are the \
+            program's own, with its limit behind a slash; the two columns SIDECAR have the same of its sidecar.
 
             Exit codes: 0 shown, with --once or --json; 1 the instances can't be read, or standard output is \
             closed; else it ends by the signal that interrupts it.
@@ -30,7 +31,7 @@ struct Top: Verb {
         var before: [String: TopSample] = [:]
         while true {
             let samples = try TopSample.all(in: options.place.paths)
-            let table = Top.text(samples, since: before)
+            let table = machine(samples) + Top.text(samples, since: before)
             // Home, the table, and nothing below it: a cleared screen would flicker.
             let frame = isTerminal ? "\u{1B}[H" + Top.fitted(table) + "\u{1B}[J" : table + "\n"
             try StandardOutput.write(Array(frame.utf8))
@@ -43,16 +44,23 @@ struct Top: Verb {
         let samples = try TopSample.all(in: options.place.paths)
         if options.json {
             let list = JSON.list(samples.map { $0.json(since: nil) })
-            return Answer(text: "\(JSON.object(["instances": list]))\n")
+            return Answer(
+                text:
+                    "\(JSON.object(["instances": list, "machine": HostFigures(options.place.paths).json]))\n")
         }
-        return Answer(text: Top.text(samples, since: [:]))
+        return Answer(text: machine(samples) + Top.text(samples, since: [:]))
+    }
+
+    private func machine(_ samples: [TopSample]) -> String {
+        let host = HostFigures(options.place.paths)
+        return (samples.isEmpty ? "" : HostFigures.line(host.json)) + host.troubleLines
     }
 
     static func text(_ samples: [TopSample], since before: [String: TopSample]) -> String {
         guard !samples.isEmpty else { return "No workload runs here.\n" }
         var table = Table([
             "WORKLOAD", "INSTANCE", "STATE", ">PEERS", ">FLOWS", ">OPENED/S", ">SENT/S", ">RECEIVED/S",
-            ">DENIED", ">CUT", ">CPU%", ">MEMORY", "RECORDS",
+            ">DENIED", ">CUT", ">CPU%", ">MEMORY", ">RESTARTS", "HEALTH", ">SIDECAR%", ">SIDECAR", "RECORDS",
         ])
         var open = 0
         for sample in samples {
@@ -62,6 +70,8 @@ struct Top: Verb {
                 sample.instance.workload, sample.instance.label, sample.instance.state, "\(sample.peers)",
                 "\(sample.flowsOpen)", Top.decimal(rates.opened), Amount.bytes(Int(rates.sent)),
                 Amount.bytes(Int(rates.received)), "\(sample.denied)", "\(sample.cut)",
+                rates.programProcessor.map { Top.decimal($0 * 100) + sample.program.processorLimit } ?? "-",
+                sample.program.memory, sample.program.restarts, sample.program.health,
                 Top.decimal(rates.processor * 100), Amount.bytes(sample.memory),
                 sample.isPressed ? "PRESSED" : sample.recordsLost > 0 ? "\(sample.recordsLost) lost" : "kept",
             ])

@@ -14,6 +14,8 @@ struct TopSample {
     /// Seconds.
     let processor: Double
     let memory: Int
+    /// The two above are the sidecar's.
+    var program = ProgramFigures(.null)
     let recordsLost: Int
     let isPressed: Bool
     /// Milliseconds of a clock that never steps.
@@ -25,13 +27,18 @@ struct TopSample {
         var received: Double
         /// 1 is one processor.
         var processor: Double
+        var programProcessor: Double?
     }
 
     static func all(in paths: MeshPaths) throws(Complaint) -> [TopSample] {
         let instances = try Instance.all(in: paths)
         let answers = AdminClient.ask(instances.map { ($0.socket, .get("/metrics")) })
+        let host = HostFigures(paths)
         return zip(instances, answers).map { instance, answer in
-            TopSample(instance, metrics: (try? answer.get())?.text ?? "", at: monotonicMilliseconds())
+            var sample = TopSample(
+                instance, metrics: (try? answer.get())?.text ?? "", at: monotonicMilliseconds())
+            sample.program = ProgramFigures(instance, host)
+            return sample
         }
     }
 
@@ -82,7 +89,8 @@ struct TopSample {
         return Rates(
             opened: (opened - (old?.opened ?? 0)) / seconds, sent: (sent - (old?.sent ?? 0)) / seconds,
             received: (received - (old?.received ?? 0)) / seconds,
-            processor: (processor - (old?.processor ?? 0)) / seconds)
+            processor: (processor - (old?.processor ?? 0)) / seconds,
+            programProcessor: program.processor.map { ($0 - (old?.program.processor ?? 0)) / seconds })
     }
 
     func json(since before: TopSample?) -> JSON {
@@ -92,6 +100,7 @@ struct TopSample {
             "flows_opened": .number(TopSample.count(opened)), "bytes_sent": .number(TopSample.count(sent)),
             "bytes_recv": .number(TopSample.count(received)), "denied": .number(denied), "cut": .number(cut),
             "cpu_ms": .number(TopSample.count(processor * 1000)), "memory_bytes": .number(memory),
+            "program": program.json,
             "records_lost": .number(recordsLost), "records_pressed": .bool(isPressed),
             "uptime_seconds": .number(instance.report["uptime_seconds"].integer ?? 0),
         ])

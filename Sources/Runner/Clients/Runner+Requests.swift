@@ -70,7 +70,7 @@ extension Runner {
             try refuseExcess(wish)
         }
         let isFirst = PlacementOrder(accepted: bytes)?.wish.map { placing.works[$0.workload] == nil } == true
-        let order = try placing.accept(bytes, at: Runner.now())
+        let order = try acceptRecording(bytes, placing)
         if placing.scope == .domain, isFirst, let wish = order.wish { handOver(wish) }
         settle()
         guard placing.scope == .host, case .run(let wish, false, _) = order.subject, !wish.schedule.isSet

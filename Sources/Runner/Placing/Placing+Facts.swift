@@ -45,18 +45,9 @@ extension Placing {
         }
     }
 
-    /// At each heartbeat. The disk is that of the state folder, which has the images, logs and volumes.
+    /// At each heartbeat.
     func measurePressure(at now: MonotonicTime) {
-        func text(_ path: String) -> String {
-            String(decoding: (OwnFile.read(path, atMost: 8_192) ?? []).prefix(128), as: UTF8.self)
-        }
-        var (reading, disk) = (PressureWatch.Reading(), statvfs())
-        if statvfs(paths.state, &disk) == 0 {
-            reading.diskFree = UInt64(disk.f_bavail) * UInt64(disk.f_frsize)
-            reading.diskTotal = UInt64(disk.f_blocks) * UInt64(disk.f_frsize)
-        }
-        reading.read(memory: text("/proc/meminfo"), stalls: text("/proc/pressure/memory"))
-        pressure.note(reading, at: now)
+        pressure.note(PressureWatch.Reading(of: paths), at: now)
         if facts.details.pressure != pressure.pressure {
             (facts.details.pressure, isOutdated) = (pressure.pressure, true)
         }

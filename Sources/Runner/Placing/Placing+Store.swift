@@ -62,12 +62,14 @@ extension Placing {
         store?.shown = nil
         store?.updates = []
         store?.missing = keys
+        reports.hasEntered = true
         isOutdated = true
     }
 
     /// - Parameter key: empty once all that stood there at the beginning was told.
     func hear(_ key: String, _ value: [UInt8], at now: MonotonicTime, _ log: (String) -> Void) {
         guard key != SharedStore.beatKey else { return hear(beat: value, at: now) }
+        guard !reports.take(key, value) else { return }
         if key == SharedStore.statusPrefix + host,
             (try? HostSheet(canonical: value))?.begun == placer.sheet.begun
         {
@@ -106,12 +108,16 @@ extension Placing {
 
     private func hear(beat value: [UInt8], at now: MonotonicTime) {
         guard case .array(let parts)? = try? CBOR(canonical: value), parts.count >= 2 else { return }
+        if case .text(let key) = parts[0], case .bytes(let record) = parts[1], reports.take(key, record) {
+            return
+        }
         guard case .text(let host) = parts[0], case .unsigned(let beat) = parts[1] else {
             return leases.hear(parts)
         }
         if placer.hear(host, beat: beat, Placing.usages(parts.dropFirst(2).first), at: now) {
             isOutdated = true
         }
+        reports.hear(parts.dropFirst(3).first, of: host)
         store?.hasHeardBeat = true
     }
 
@@ -130,8 +136,8 @@ extension Placing {
         if stamp != store.volumesStamp {
             (store.volumesStamp, store.looksAt, isOutdated) = (stamp, now, true)
         }
-        let usages = placer.usages.isEmpty ? [] : [Placing.item(placer.usages)]
-        store.write(SharedStore.beatKey, CBOR.array([.text(host), .unsigned(store.beat)] + usages).encoded())
+        let extras = [Placing.item(placer.usages), reports.own?.item ?? .null]
+        store.write(SharedStore.beatKey, CBOR.array([.text(host), .unsigned(store.beat)] + extras).encoded())
     }
 
     func showStatus() {

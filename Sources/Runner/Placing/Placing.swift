@@ -12,6 +12,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 final class Placing {
     let scope: OrderScope
@@ -43,6 +44,7 @@ final class Placing {
     var changed: Set<WorkloadName> = []
     /// Nil for a host's own orders.
     var store: SharedStore?
+    var reports = DomainReports()
     /// Workloads that this host runs by orders of its own, and so not for the domain.
     var ownNames: Set<WorkloadName> = [] { didSet { if ownNames != oldValue { isOutdated = true } } }
 
@@ -58,9 +60,7 @@ final class Placing {
 
     /// For the orders of this host alone, which may not have an issuer yet.
     convenience init(own paths: MeshPaths, log: (String) -> Void) {
-        var name = [CChar](repeating: 0, count: 256)
-        gethostname(&name, name.count - 1)
-        let machine = String(decoding: name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+        let machine = HostUsage.machineName
         self.init(.host, Placing.issuer(paths)?.host ?? WorkloadName.hostLabel(machine), [], paths, log)
     }
 
@@ -88,7 +88,7 @@ final class Placing {
         if scope == .domain {
             store = SharedStore(beat: begun)
             facts.capacity.memory = UInt64(max(0, sysconf(Int32(_SC_PHYS_PAGES)))) * UInt64(getpagesize())
-            facts.capacity.processors = UInt64(max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN)))) * 1_000
+            facts.capacity.processors = UInt64(HostUsage.processors) * 1_000
         } else {
             // Reservations choose between hosts. The only one takes all that it is given.
             (facts.capacity.memory, facts.capacity.processors) = (.max, .max)

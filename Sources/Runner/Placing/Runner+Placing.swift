@@ -58,7 +58,7 @@ extension Runner {
         return !orders.isEmpty
     }
 
-    private func tellStore(_ placing: Placing, at now: MonotonicTime) {
+    func tellStore(_ placing: Placing, at now: MonotonicTime) {
         guard let relay, case .client(let client)? = sources[relay] else { return }
         if placing.isHeard(at: now) { nodeNotice.tell(placing.zone, files.paths) }
         for (key, value) in placing.store?.takeUpdates() ?? [] {
@@ -97,6 +97,9 @@ extension Runner {
         }
         if placing.scope == .host { placing.facts.obstacles[slot.workload] = nil }
         log("\(slot) runs here from now on")
+        if entry?.isWanted != true { recordArrival(of: slot, placing, at: now) }
+        let isRestart = entry?.wish.launchVersion == wish.launchVersion
+        explainEnd(of: keeper.kept[slot], isRestart ? "it is restarted" : "it was changed")
         carryOut(keeper.keep(wish, as: slot.number, by: placement, at: now))
         schedule(wish)
         // `mesh restart` runs a scheduled one at once.
@@ -141,6 +144,8 @@ extension Runner {
         }
         log("\(slot) ends here: \(why)")
         let isStop = placing.works[slot.workload]?.isWanted == false
+        let isRemoved = placing.works[slot.workload] == nil
+        explainEnd(of: entry, isStop ? "it was stopped" : isRemoved ? "it was removed" : why)
         end(entry, isStop: isStop, at: now)
         // Predecessors, and runs beside others by a schedule, go with the last of them.
         let entries = keeper.instances(of: slot.workload).filter(\.isWanted)

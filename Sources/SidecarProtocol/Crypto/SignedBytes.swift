@@ -20,6 +20,7 @@ package struct SignedBytes: Hashable, Sendable {
         case placementOrder = "mesh/1 placement order"
         case managerStatement = "mesh/1 manager statement"
         case hostRestoration = "mesh/1 restoration of a host"
+        case managerRecord = "mesh/1 manager record"
         case callRequest = "mesh/1 call request"
         case volumeLink = "mesh/1 volume link"
     }

@@ -31,8 +31,8 @@ import Testing
         let cells = row.split(separator: " ").map(String.init)
         #expect(
             cells == [
-                "default/web", "3f9a01c2", "ready", "1", "2", "0.0", "200", "B", "1", "B", "2", "3", "1.0",
-                "12", "MB", "5", "lost",
+                "default/web", "3f9a01c2", "ready", "1", "2", "0.0", "200", "B", "1", "B", "2", "3", "-", "-",
+                "-", "-", "1.0", "12", "MB", "5", "lost",
             ])
         let json = try #require(JSON(parsing: Array(try mesh.answer("top", "--json").text.utf8)))
         #expect(json["instances"].list[0]["flows_opened"].integer == 100)

@@ -24,7 +24,7 @@ import Testing
         try #require(lines.count == 2)
         #expect(
             lines[1].split(separator: " ").map(String.init) == [
-                "client", "web:8080/tcp", "1.2", "MB", "12", "B", "1m01s", "00112233", "default/web",
+                "client", "web:8080/tcp", "12", "B", "1.2", "MB", "1m01s", "00112233", "default/web",
             ])
         for words in [["--workload", "client"], ["client"]] {
             #expect(try mesh.answer(["flows"] + words).text == "No flow is open.\n")

@@ -1,0 +1,77 @@
+// A manager's entry in the domain's store: the key for which others seal data, and its own alert settings and ledger, sealed for
+// the other managers. A manager is any host whose operator's key covers all names.
+//
+//     [ [body, signature], certificate ]
+//
+// Any host can write into the store, so a record counts by its signature alone.
+
+import Primitives
+import SidecarProtocol
+
+package struct ManagerRecord: Hashable, Sendable {
+    package static let keyPrefix = "manager:"
+
+    package let host: String
+    /// Rises with each record of the host.
+    package let revision: UInt64
+    package let sealKey: X25519PublicKey
+    package let certificate: Certificate
+    private let sealed: [UInt8]
+
+    /// The settings and the ledger; nil where they aren't sealed for this reader.
+    package func open(by reader: ManagerSeal) -> (settings: AlertSettings, ledger: AlertLedger)? {
+        guard let bytes = reader.open(sealed), let parts = CBOR.elements(of: bytes, atLeast: 2),
+            let settings = parts[0].asBytes.flatMap(AlertSettings.init(canonical:))
+        else { return nil }
+        return (settings, AlertLedger(parts[1]))
+    }
+
+    package static func signed(
+        by manager: ManagerKey, on host: String, revision: UInt64, _ settings: AlertSettings,
+        _ ledger: AlertLedger, for readers: [X25519PublicKey], seed: [UInt8]
+    ) -> [UInt8] {
+        let content = CBOR.array([.bytes(settings.encoded()), ledger.item]).encoded()
+        let body = CBOR.array([
+            .text(host), .unsigned(revision), .bytes(manager.seal.publicKey.bytes),
+            .bytes(ManagerSeal.seal(content, for: readers, seed: seed)),
+        ])
+        let signed = SignedBytes(body: body.encoded(), context: .managerRecord, signedBy: manager.key)
+        return CBOR.array([.bytes(signed.encoded()), .bytes(manager.certificate.encoded)]).encoded()
+    }
+
+    /// Nil unless a manager has signed it.
+    package init?(canonical bytes: [UInt8], _ trust: OrderTrust, at now: WallTime) {
+        guard let certificate = PlacementOrder.certificate(of: bytes), trust.manages(certificate, at: now),
+            let first = CBOR.elements(of: bytes, atLeast: 2)?[0].asBytes,
+            let signed = try? SignedBytes(canonical: first),
+            signed.isValid(context: .managerRecord, signedBy: certificate.signingKey),
+            let parts = CBOR.elements(of: signed.body, atLeast: 4), let host = parts[0].asText,
+            let revision = parts[1].asNumber, let key = parts[2].asBytes.flatMap(X25519PublicKey.init),
+            let sealed = parts[3].asBytes
+        else { return nil }
+        (self.host, self.revision, sealKey, self.certificate, self.sealed) = (
+            host, revision, key, certificate, sealed
+        )
+    }
+}
+
+/// This host's operator's key, where it covers all names.
+package struct ManagerKey: Sendable {
+    fileprivate let key: SigningKeyPair
+    package let certificate: Certificate
+    package let seal: ManagerSeal
+
+    package init?(_ key: SigningKeyPair, _ certificate: Certificate, _ trust: OrderTrust, at now: WallTime) {
+        guard certificate.signingKey == key.publicKey, trust.manages(certificate, at: now) else { return nil }
+        (self.key, self.certificate, seal) = (key, certificate, ManagerSeal(of: key))
+    }
+}
+
+extension OrderTrust {
+    fileprivate func manages(_ certificate: Certificate, at now: WallTime) -> Bool {
+        certificate.kind == .placement && certificate.trustDomain == bundle.trustDomain
+            && certificate.contents.names.contains(.everything) && now < certificate.notAfter
+            && !certificate.revocableKeyIDs.contains(where: revoked.contains)
+            && bundle.root(of: certificate) != nil
+    }
+}

@@ -1,0 +1,75 @@
+// A condition that a person should know of while it lasts. Its text never holds a program's output, since it goes to other
+// people's servers.
+
+import Primitives
+
+package struct Trouble: Hashable, Sendable {
+    package enum Kind: String, Sendable, CaseIterable {
+        case hostLost = "host-lost"
+        case unhealthy, restarting, failed, disk, memory, backup, certificate
+
+        package var isOfService: Bool { self == .unhealthy || self == .restarting || self == .failed }
+    }
+
+    package let kind: Kind
+    /// A workload as `NAMESPACE/NAME`, or a certificate; empty for a trouble of the host.
+    package let name: String
+    package let host: String
+    package let text: String
+
+    package init(_ kind: Kind, _ name: String = "", on host: String, _ text: String) {
+        (self.kind, self.name, self.host) = (kind, name.cut(to: 200), host)
+        self.text = text.cut(to: Limits.historyTextBytesMaximum)
+    }
+
+    /// Equal for all reports of one trouble. A service has one, on however many hosts it fails.
+    package var key: String {
+        "\(kind.isOfService ? "service" : kind.rawValue) \(name.isEmpty ? host : name)"
+    }
+
+    package var title: String {
+        switch kind {
+        case .hostLost: "host \(host) is lost"
+        case .unhealthy: "\(name) is unhealthy"
+        case .restarting: "\(name) is restarting"
+        case .failed: "\(name) has failed"
+        case .disk: "the disk of \(host) is nearly full"
+        case .memory: "\(host) is short of memory"
+        case .backup: "the backup of \(name) is late"
+        case .certificate: "the certificate of \(name) is ending"
+        }
+    }
+
+    package var item: CBOR { .texts([kind.rawValue, name, host, text]) }
+
+    /// Nil also for a kind of a later release.
+    package init?(_ item: CBOR) {
+        let parts = item.elements.compactMap(\.asText)
+        guard parts.count >= 4, let kind = Kind(rawValue: parts[0]) else { return nil }
+        self.init(kind, parts[1], on: parts[2].cut(to: 64), parts[3])
+    }
+}
+
+/// The part of a heartbeat that alerts go by. Heartbeats aren't stored, so they also come from a host whose disk is full.
+package struct HostReport: Hashable, Sendable {
+    /// Of the host's last `ManagerRecord`; 0 where it has none.
+    package let revision: UInt64
+    package let troubles: [Trouble]
+
+    package init(revision: UInt64, troubles: [Trouble]) {
+        (self.revision, self.troubles) = (revision, Array(troubles.prefix(Limits.reportedTroublesMaximum)))
+    }
+
+    package var item: CBOR { .array([.unsigned(revision), .array(troubles.map(\.item))]) }
+
+    package init?(_ item: CBOR) {
+        let parts = item.elements
+        guard parts.count >= 2, let revision = parts[0].asNumber else { return nil }
+        self.init(revision: revision, troubles: parts[1].elements.compactMap(Trouble.init))
+    }
+}
+
+extension Limits {
+    /// Of one host.
+    package static let reportedTroublesMaximum = 64
+}

@@ -1,0 +1,69 @@
+// The entry for an order: what it changes, and who gave it. Values of variables and commands are left out.
+
+import Primitives
+import SidecarProtocol
+
+extension HistoryEntry {
+    /// Nil where the order changes nothing, as one that is only signed anew.
+    ///
+    /// - Parameter command: such as `mesh apply`.
+    package init?(
+        _ order: PlacementOrder, after former: PlacementOrder?, by user: String, with command: String,
+        at time: WallTime
+    ) {
+        var (kind, name, verb, changes) = (Kind.change, "", "", [String]())
+        var details = ["by": user, "command": command]
+        switch order.subject {
+        case .remove(let workload):
+            guard former?.wish != nil else { return nil }
+            (name, verb) = (workload.description, "removed")
+        case .host(let host, let duty, let labels):
+            var (before, known) = ("open", [String: String]())
+            if case .host(_, let duty, let labels)? = former?.subject { (before, known) = (duty, labels) }
+            guard duty != before || labels != known else { return nil }
+            if !host.isEmpty { details["host"] = host }
+            verb = duty == before ? "labelled" : duty == "open" ? "opened" : duty
+            if duty == before { changes = labels.map { "\($0.key)=\($0.value)" }.sorted() }
+        case .run(let wish, let isStopped, let turn):
+            (name, verb, details["file"]) = (wish.workload.description, "applied", wish.source)
+            guard case .run(let old, let wasStopped, let last)? = former?.subject else { break }
+            changes = HistoryEntry.changes(from: old, to: wish)
+            if !old.place.home.isEmpty, !wish.place.home.isEmpty, old.place.home != wish.place.home {
+                (kind, verb) = (.move, "moved from \(old.place.home) to \(wish.place.home)")
+                (details["from"], details["to"]) = (old.place.home, wish.place.home)
+            } else if isStopped != wasStopped {
+                verb = !isStopped ? "resumed" : order.isPause ? "paused" : "stopped"
+            } else if turn != last || !changes.isEmpty {
+                verb = changes.isEmpty ? "restarted" : "changed"
+            } else {
+                return nil
+            }
+            if changes.isEmpty { details["file"] = nil }
+        }
+        let list = changes.joined(separator: ", ")
+        details["changed"] = changes.isEmpty ? nil : list
+        let text = "\(verb) by \(user) (\(command))" + (changes.isEmpty ? "" : ": \(list)")
+        self.init(kind, name, text, details: details, at: time)
+    }
+
+    private static func changes(from old: Wish, to new: Wish) -> [String] {
+        guard let before = old.typed, let after = new.typed else {
+            return old.launchVersion == new.launchVersion ? [] : ["its config"]
+        }
+        let difference = SpecDifference(from: old, before, to: new, after)
+        let names = difference.names + difference.fixed.filter { !difference.names.contains($0) }
+        return names.compactMap { name in
+            switch name {
+            case "image": "image \(before.image.name) → \(after.image.name)"
+            case "its image": names.contains("image") ? nil : "the content of its image"
+            case "instances" where old.place.count != new.place.count:
+                "instances \(text(of: old.place.count)) → \(text(of: new.place.count))"
+            default: name
+            }
+        }
+    }
+
+    private static func text(of count: PlaceSettings.Count) -> String {
+        if case .number(let number) = count { "\(number)" } else { "each-host" }
+    }
+}

@@ -1,0 +1,154 @@
+// The history of one host, within a fixed size. Pure.
+//
+// Theory of operation
+//
+//   Entries lie in small pages, so that an event rewrites one page on each disk of the domain. Their order comes from their
+//   times alone. An event that is repeated again and again is counted in its last entry.
+//
+//   A new entry takes the room of one that is older than five weeks, or else a new page. Once all pages are full, the workload
+//   with the most entries of one kind loses its oldest, so that no noisy workload wipes out the history of the others.
+
+import Primitives
+
+package struct Journal: Sendable {
+    package private(set) var pages: [Int: [HistoryEntry]] = [:]
+    /// Pages that have changed since the caller emptied this.
+    package var changed: Set<Int> = []
+    private var sizes: [Int: Int] = [:]
+    /// The page that is tried first.
+    private var current: Int
+    private var lastTime: WallTime?
+
+    /// - Parameter seed: chooses the first page. A host that was installed anew then hardly overwrites one of its former life.
+    package init(_ pages: [Int: [HistoryEntry]] = [:], seed: UInt64 = 0) {
+        self.pages = pages.filter { (0..<Limits.historyPagesMaximum).contains($0.key) }
+        sizes = self.pages.mapValues { $0.reduce(0) { $0 + Journal.size(of: $1) } }
+        current = sizes.min { $0.value < $1.value }?.key ?? Int(seed % UInt64(Limits.historyPagesMaximum))
+    }
+
+    package mutating func add(_ new: HistoryEntry) {
+        var entry = new
+        // Events of one millisecond keep their order. A clock that was set back is followed.
+        if let lastTime, entry.time <= lastTime, lastTime < entry.time + .seconds(1) {
+            entry.time = lastTime + .milliseconds(1)
+            entry.first = entry.time
+        }
+        if entry.time + .seconds(1) > lastTime ?? entry.time
+            || entry.kind != HistoryEntry.Kind.refusal.rawValue
+        {
+            lastTime = entry.time
+        }
+        if let (number, earlier) = repeated(by: entry) {
+            (entry.first, entry.count) = (earlier.first, earlier.count + entry.count)
+            remove(earlier, from: number)
+            current = number
+        }
+        while !insert(entry, opensPage: false) {
+            let old = oldest { $0.time + Limits.historySpan < entry.time }
+            if old == nil, insert(entry, opensPage: true) { return }
+            guard let (number, lost) = old ?? oldestOfLargestGroup() else { return }
+            remove(lost, from: number)
+            current = number
+        }
+    }
+
+    /// Takes the entries of an earlier life of this host, as far as there is room.
+    package mutating func absorb(_ entries: [HistoryEntry], of number: Int) {
+        let known = Set(pages.values.joined().map(\.identity))
+        let before = current
+        for entry in entries where !known.contains(entry.identity) {
+            current = number
+            _ = insert(entry, opensPage: false) || insert(entry, opensPage: true)
+        }
+        current = before
+    }
+
+    /// The newest entry that passes.
+    package func last(where isWanted: (HistoryEntry) -> Bool) -> HistoryEntry? {
+        pages.values.joined().filter(isWanted).max { $0.time < $1.time }
+    }
+
+    // MARK: Repetitions
+
+    /// The entry in which an event is counted: the last of three like it, with short pauses and no change in between.
+    private func repeated(by entry: HistoryEntry) -> (Int, HistoryEntry)? {
+        let change = HistoryEntry.Kind.change.rawValue
+        var own: [(number: Int, entry: HistoryEntry)] = []
+        for (number, entries) in pages {
+            for other in entries where other.name == entry.name { own.append((number, other)) }
+        }
+        let changedAt = own.filter { $0.entry.kind == change }.map(\.entry.time).max()
+        let like = own.filter {
+            entry.repeats($0.entry) && $0.entry.first > changedAt ?? WallTime(seconds: 0)
+        }
+        .sorted { $0.entry.time > $1.entry.time }.prefix(3)
+        var next = entry.time
+        for (_, other) in like {
+            guard other.time <= next, next <= other.time + Limits.historyRepeatSpan else { return nil }
+            next = other.first
+        }
+        return entry.kind != change && like.count == 3 ? like.first : nil
+    }
+
+    // MARK: Room
+
+    private static func size(of entry: HistoryEntry) -> Int { entry.item.encoded().count }
+
+    private mutating func insert(_ entry: HistoryEntry, opensPage: Bool) -> Bool {
+        let size = Journal.size(of: entry)
+        let numbers = (0..<Limits.historyPagesMaximum).lazy.map { [current] in
+            (current + $0) % Limits.historyPagesMaximum
+        }
+        // The frame of a page takes a few bytes.
+        let found = numbers.first { number in
+            (opensPage || number == current || sizes[number] != nil)
+                && sizes[number, default: 0] + size <= Limits.historyPageBytesMaximum - 8
+        }
+        guard let found else { return false }
+        pages[found, default: []].append(entry)
+        sizes[found, default: 0] += size
+        changed.insert(found)
+        current = found
+        return true
+    }
+
+    private mutating func remove(_ entry: HistoryEntry, from number: Int) {
+        guard let index = pages[number]?.firstIndex(of: entry) else { return }
+        pages[number]?.remove(at: index)
+        sizes[number, default: 0] -= Journal.size(of: entry)
+        changed.insert(number)
+    }
+
+    private func oldest(where isWanted: (HistoryEntry) -> Bool) -> (Int, HistoryEntry)? {
+        var found: (number: Int, entry: HistoryEntry)?
+        for (number, entries) in pages {
+            for entry in entries where found.map({ entry.time < $0.entry.time }) ?? true {
+                if isWanted(entry) { found = (number, entry) }
+            }
+        }
+        return found
+    }
+
+    private struct Group: Hashable {
+        let name: String
+        let kind: String
+
+        init(_ entry: HistoryEntry) { (name, kind) = (entry.name, entry.kind) }
+    }
+
+    private func oldestOfLargestGroup() -> (Int, HistoryEntry)? {
+        var counts: [Group: Int] = [:]
+        for entry in pages.values.joined() { counts[Group(entry), default: 0] += 1 }
+        let most = counts.values.max()
+        return oldest { counts[Group($0)] == most }
+    }
+}
+
+extension Limits {
+    package static let historyPagesMaximum = 128
+    package static let historyPageBytesMaximum = 4 << 10
+    /// Older entries give way to new ones before the journal grows.
+    package static let historySpan = MonotonicTime.Span.seconds(35 * 86_400)
+    /// An event that comes again within this time is a repetition.
+    package static let historyRepeatSpan = MonotonicTime.Span.seconds(1_200)
+}

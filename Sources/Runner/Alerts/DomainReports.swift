@@ -1,0 +1,48 @@
+// The part of the store's traffic that is for history and alerts, on its way between a placer and the runner.
+
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct DomainReports {
+    /// For this host's next heartbeat.
+    var own: HostReport?
+    /// By the last heartbeat of each host. Hosts of earlier releases have none.
+    private(set) var heard: [String: HostReport] = [:]
+    /// Hosts of which any heartbeat has come.
+    private(set) var beating: Set<String> = []
+    /// The store is being read anew.
+    var hasEntered = false
+    private var inbox: [(key: String, value: [UInt8])] = []
+
+    /// A record is published besides being stored, since a store on a full disk takes nothing.
+    static func message(_ record: [UInt8], of host: String) -> [UInt8] {
+        CBOR.array([.text(ManagerRecord.keyPrefix + host), .bytes(record)]).encoded()
+    }
+
+    /// False for a key that is somebody else's.
+    mutating func take(_ key: String, _ value: [UInt8]) -> Bool {
+        guard key.hasPrefix(HistoryPage.keyPrefix) || key.hasPrefix(ManagerRecord.keyPrefix) else {
+            return false
+        }
+        inbox.append((key, value))
+        return true
+    }
+
+    /// - Parameter report: the part of the heartbeat that is one.
+    mutating func hear(_ report: CBOR?, of host: String) {
+        guard beating.contains(host) || beating.count < Limits.historyHostsMaximum else { return }
+        beating.insert(host)
+        // A host tells of its own troubles alone.
+        heard[host] = report.flatMap(HostReport.init).map { report in
+            HostReport(
+                revision: report.revision,
+                troubles: report.troubles.filter { $0.host == host && $0.kind != .hostLost })
+        }
+    }
+
+    mutating func takeInbox() -> [(key: String, value: [UInt8])] {
+        defer { inbox = [] }
+        return inbox
+    }
+}

@@ -1,0 +1,108 @@
+// The domain as alerts see it from this host: the living hosts and their troubles, the lost ones, and whether this host knows
+// enough to act.
+
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct DomainView {
+    /// Since when each host is taken for dead.
+    private var silentSince: [String: MonotonicTime] = [:]
+    /// Since when this host has heard the store without a break.
+    private var awakeSince: MonotonicTime?
+    private var lookedAt: MonotonicTime?
+    /// After a sleep the other hosts get time to speak.
+    private var resumesAt = MonotonicTime(nanoseconds: 0)
+    /// Since when the heartbeat of a manager has named a record that hasn't come.
+    private var behindSince: [String: MonotonicTime] = [:]
+    /// Whether the ledger has all that the living managers know.
+    private(set) var isSettled = false
+
+    /// Nil while the store isn't heard.
+    mutating func look(
+        _ placing: Placing, _ managers: DomainManagerKeys, open incidents: [Incident], at now: MonotonicTime
+    ) -> AlertLedger.View? {
+        let hasSlept = lookedAt.map { now - $0 > Limits.hostSilenceSpan } ?? false
+        lookedAt = now
+        guard placing.isHeard(at: now) else {
+            (awakeSince, silentSince, isSettled) = (nil, [:], false)
+            return nil
+        }
+        if hasSlept { resumesAt = now + Limits.hostSilenceSpan }
+        let since = awakeSince ?? now
+        awakeSince = since
+        var view = AlertLedger.View(host: placing.host)
+        view.living[placing.host] = placing.placer.sheet.begun
+        var (isComplete, silent) = (true, [String: MonotonicTime]())
+        for sheet in placing.placer.others.sorted(by: { $0.host < $1.host }) {
+            let (host, isHeard) = (sheet.host, placing.reports.beating.contains(sheet.host))
+            isComplete = isComplete && isHeard
+            if isHeard, placing.placer.isAlive(host, at: now) {
+                view.living[host] = sheet.begun
+                view.troubles += placing.reports.heard[host]?.troubles ?? []
+                continue
+            }
+            (view.silent[host], silent[host]) = (sheet.begun, silentSince[host] ?? now)
+            let loss = DomainView.loss(of: sheet)
+            if now - (silent[host] ?? now) >= DomainView.patience(with: sheet, isHeard: isHeard) {
+                view.troubles.append(loss)
+            } else {
+                view.unknown.insert(loss.key)
+            }
+        }
+        silentSince = silent
+        view.managers = view.living.keys.filter { $0 == placing.host || managers.records[$0] != nil }.sorted()
+        view.unknown.formUnion(incidents.map(\.trouble).filter { isUnknown($0, view, placing) }.map(\.key))
+        isSettled =
+            hasAllRecords(view, placing, managers, at: now) && resumesAt <= now
+            && (isComplete || now - since >= Limits.returnSpan)
+        return view
+    }
+
+    /// A short cut is no loss. A host that has handed its work over, or wasn't heard since this one began, may be booting.
+    private static func patience(with sheet: HostSheet, isHeard: Bool) -> MonotonicTime.Span {
+        sheet.duty == .drained ? Limits.rebootSpan : isHeard ? Limits.lossSpan : Limits.bootSpan
+    }
+
+    private static func loss(of sheet: HostSheet) -> Trouble {
+        let names = Set(sheet.claims.keys.map(\.workload)).filter { !$0.isMeshOwn }.sorted().map(
+            \.description)
+        let work = names.isEmpty ? "it ran no workload" : "it ran \(names.joined(separator: ", "))"
+        return Trouble(.hostLost, on: sheet.host, "it doesn't answer; \(work)")
+    }
+
+    /// The troubles of a silent host go on, but for a service that runs elsewhere by now.
+    private func isUnknown(_ trouble: Trouble, _ view: AlertLedger.View, _ placing: Placing) -> Bool {
+        guard trouble.kind != .hostLost, view.silent[trouble.host] != nil else { return false }
+        guard trouble.kind.isOfService, let name = trouble.workload, placing.placer.wishes[name] != nil else {
+            return true
+        }
+        let isServedHere = placing.placer.sheet.claims.contains {
+            $0.key.workload == name && $0.value.standing == .ready
+        }
+        return placing.works[name]?.isWanted == true && !isServedHere
+            && !placing.placer.isServedElsewhere(name)
+    }
+
+    private mutating func hasAllRecords(
+        _ view: AlertLedger.View, _ placing: Placing, _ managers: DomainManagerKeys, at now: MonotonicTime
+    ) -> Bool {
+        var behind: [String: MonotonicTime] = [:]
+        for (host, report) in placing.reports.heard where host != view.host && view.living[host] != nil {
+            if report.revision > managers.records[host]?.revision ?? 0 {
+                behind[host] = behindSince[host] ?? now
+            }
+        }
+        behindSince = behind
+        // No host can silence the others by a record that never comes.
+        return behind.values.allSatisfy { now - $0 >= Limits.returnSpan }
+    }
+}
+
+extension Limits {
+    /// A host that is taken for dead is told as lost after so long: as a rule, after a shutdown or a drain, and where this host
+    /// hasn't heard it since its own start.
+    static let lossSpan = MonotonicTime.Span.milliseconds(1_500)
+    static let rebootSpan = MonotonicTime.Span.seconds(300)
+    static let bootSpan = MonotonicTime.Span.seconds(30)
+}

@@ -1,0 +1,127 @@
+// This host's troubles: those of its services, and those of its disk, memory, backups and certificates.
+
+import Placement
+import Primitives
+import SidecarProtocol
+import SystemIO
+
+struct HostTroubles {
+    var services: ServiceTroubles
+    private let paths: MeshPaths
+    private var others: [Trouble]
+    private var memory = PressureWatch()
+
+    /// - Parameter known: those that the former runner had found.
+    init(_ paths: MeshPaths, known: [Trouble]) {
+        (self.paths, services) = (paths, ServiceTroubles(known))
+        others = known.filter { !$0.kind.isOfService && $0.kind != .hostLost }
+    }
+
+    func all(on host: String) -> [Trouble] { others + services.troubles(on: host) }
+
+    /// - Returns: the troubles that have begun or ended.
+    mutating func look(
+        as host: String, _ placings: [Placing], at now: MonotonicTime
+    ) -> [(trouble: Trouble, isOver: Bool)] {
+        let found = room(host, at: now) + backups(host, placings) + certificates(host, placings)
+        // A trouble keeps the figures of its beginning.
+        let (former, keys) = (others, Set(found.map(\.key)))
+        others = found.map { trouble in former.first { $0.key == trouble.key } ?? trouble }
+        return others.filter { !former.contains($0) }.map { ($0, false) }
+            + former.filter { !keys.contains($0.key) }.map { ($0, true) }
+    }
+
+    private mutating func room(_ host: String, at now: MonotonicTime) -> [Trouble] {
+        var (found, reading) = ([Trouble](), PressureWatch.Reading(of: paths))
+        // It has to be clearly better before it is over.
+        let margin = others.contains { $0.kind == .disk } ? reading.diskReserve / 5 : 0
+        if reading.diskFree < reading.diskReserve + margin {
+            let text =
+                "\(reading.diskFree >> 20) of \(reading.diskTotal >> 20) MiB are free on the disk of \(paths.state)"
+            found.append(Trouble(.disk, on: host, text))
+        }
+        reading.diskTotal = 0
+        memory.note(reading, at: now)
+        if memory.pressure?.isAcute == true {
+            let text =
+                "\(reading.memoryAvailable >> 20) of \(reading.memoryTotal >> 20) MiB of memory are available"
+            found.append(Trouble(.memory, on: host, text))
+        }
+        return found
+    }
+
+    /// A failure's own words are left out: they may hold the password of a repository.
+    private func backups(_ host: String, _ placings: [Placing]) -> [Trouble] {
+        var (found, facts, now) = ([Trouble](), HostPlacer.Facts?.none, Runner.wall())
+        for placing in placings {
+            for work in placing.works.values where placing.scope == .host || work.home == host {
+                guard let settings = work.place.data.backup, let order = placing.order(of: work.workload)
+                else { continue }
+                if facts == nil {
+                    var surveyed = HostPlacer.Facts()
+                    VolumeUses.survey(paths, into: &surveyed)
+                    facts = surveyed
+                }
+                guard let volume = work.volumes.first(where: { facts?.volumes.contains($0) == true }) else {
+                    continue
+                }
+                let state = facts?.details.record(of: volume)?.backups ?? VolumeRecord.Backups()
+                guard let text = state.lateness(settings, appliedAt: order.issuedAt, at: now) else {
+                    continue
+                }
+                found.append(Trouble(.backup, "\(work.workload)", on: host, text))
+            }
+        }
+        return found.sorted { $0.name < $1.name }
+    }
+
+    private func certificates(_ host: String, _ placings: [Placing]) -> [Trouble] {
+        var (found, now) = ([Trouble](), Runner.wall())
+        guard let issuer = Placing.issuerCertificate(paths) else { return [] }
+        // A node that has just been started renews its own first.
+        if CertificateLife(of: issuer).isAlarming(at: now),
+            placings.contains(where: { !$0.placer.sheet.claims.isEmpty })
+        {
+            let text = "it ends at \(issuer.notAfter.rfc3339), and wasn't renewed in time"
+            found.append(Trouble(.certificate, "host \(host)", on: host, text))
+        }
+        if let root = (try? placings[0].trust.current())?.bundle.roots.map(\.notAfter).max(),
+            root < now + Limits.certificateWarningSpan
+        {
+            found.append(Trouble(.certificate, "the domain's root", on: host, "it ends at \(root.rfc3339)"))
+        }
+        return found
+    }
+}
+
+extension VolumeRecord.Backups {
+    /// Nil while backups are made as they should be.
+    func lateness(_ settings: BackupSettings, appliedAt: WallTime, at now: WallTime) -> String? {
+        let last =
+            time == 0 ? "none was made yet" : "the last one is of \(WallTime(seconds: Int64(time)).rfc3339)"
+        guard trouble.isEmpty else { return "its \(isMade ? "trial" : "last try") has failed; \(last)" }
+        var schedule = settings.schedule
+        if !schedule.isSet { try? schedule.read("@daily") }
+        let since = WallTime(seconds: Int64(max(time, foundTime)))
+        guard let due = time == 0 ? appliedAt : schedule.next(after: since, TimeZones.offset),
+            due + Limits.backupDelayMaximum < now
+        else { return nil }
+        return "one was due at \(due.rfc3339); \(last)"
+    }
+}
+
+extension PressureWatch.Reading {
+    /// The disk is that of the state folder, which has the images, logs and volumes.
+    init(of paths: MeshPaths) {
+        let usage = HostUsage(diskOf: paths.state)
+        self.init()
+        (diskFree, diskTotal) = (usage.diskFree, usage.diskTotal)
+        read(memory: usage.memory, stalls: usage.stalls)
+    }
+}
+
+extension Limits {
+    /// A backup that isn't done so long after its time is late.
+    static let backupDelayMaximum = MonotonicTime.Span.seconds(3_600)
+    static let certificateWarningSpan = MonotonicTime.Span.seconds(14 * 86_400)
+}

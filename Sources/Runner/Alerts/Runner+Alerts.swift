@@ -1,0 +1,122 @@
+// The runner follows the ledger: it reviews the domain's troubles, and has `mesh` deliver each message in a process of its own.
+
+import CLinuxShims
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+extension Runner {
+    func tendAlerts(at now: MonotonicTime) {
+        defer { alerting.save() }
+        let mine = troubles.all(on: hostName)
+        let isManager = placing == nil || history.managers.own != nil
+        placing?.reports.own = HostReport(revision: isManager ? alerting.status.revision : 0, troubles: mine)
+        let isBusy = alerting.isOn && (!mine.isEmpty || !alerting.status.ledger.incidents.isEmpty)
+        alerting.next = isBusy ? now + .milliseconds(500) : nil
+        var view = AlertLedger.View(host: hostName)
+        view.living[hostName] = 0
+        if let placing {
+            let open = alerting.status.ledger.incidents.filter { $0.end == nil }
+            guard let seen = alerting.view.look(placing, history.managers, open: open, at: now) else {
+                return
+            }
+            view = seen
+            recordLosses(Set(view.troubles.filter { $0.kind == .hostLost }.map(\.host)), view, placing)
+        }
+        view.troubles = mine + view.troubles
+        showAlerts(view, isManager: isManager)
+        let before = alerting.status.ledger
+        takeDeliveries(view, at: now)
+        if isManager, alerting.isOn || !before.incidents.isEmpty, placing == nil || alerting.view.isSettled {
+            var reviewed = view
+            if !alerting.isOn { (reviewed.troubles, reviewed.unknown) = ([], []) }
+            alerting.status.ledger.review(reviewed, for: alerting.settings.receivers, at: Runner.wall())
+            for receiver in alerting.settings.receivers { deliver(to: receiver, view, at: now) }
+        }
+        if alerting.status.ledger != before { alerting.isUnshared = true }
+    }
+
+    private func showAlerts(_ view: AlertLedger.View, isManager: Bool) {
+        let managers = view.managers.filter { $0 != view.host || isManager }
+        let time = alerting.settings.time
+        let behind = managers.filter { $0 != view.host && isManager && alerting.settingsTimes[$0] != time }
+        (alerting.status.senders, alerting.status.behind) = (managers.filter { !behind.contains($0) }, behind)
+        alerting.status.troubles = view.troubles
+    }
+
+    func shareAlerts(_ placing: Placing) {
+        guard alerting.isUnshared, let key = history.managers.own else { return }
+        let revision = max(alerting.status.revision + 1, UInt64(clamping: Runner.wall().milliseconds))
+        (alerting.isUnshared, alerting.status.revision) = (false, revision)
+        let record = ManagerRecord.signed(
+            by: key, on: placing.host, revision: revision, alerting.settings, alerting.status.ledger,
+            for: history.managers.readers, seed: ManagerSeal.random())
+        placing.store?.publish(DomainReports.message(record, of: placing.host))
+        placing.store?.write(ManagerRecord.keyPrefix + placing.host, record)
+    }
+
+    // MARK: Deliveries
+
+    private func deliver(to receiver: AlertReceiver, _ view: AlertLedger.View, at now: MonotonicTime) {
+        var channel = alerting.channels[receiver.id] ?? Alerting.Channel()
+        guard channel.running == nil, channel.waitsUntil <= now,
+            var message = alerting.status.ledger.next(for: receiver, view)
+        else { return }
+        // When the receiver is back, so may be the hosts that this one has missed.
+        message.isProbe =
+            channel.wasUnreachable && message.incident.doubtedLife != nil && message.incident.end == nil
+        let variables = [
+            "PATH=/usr/local/bin:/usr/bin:/bin", "\(AlertMessage.variable)=\(message.encoded().hex)",
+        ]
+        if let process = launch.run(mesh: [AlertMessage.verb], with: variables) {
+            channel.running = (process, message)
+            let pidfd = mesh_pidfd_open(process)
+            if pidfd >= 0 { watch(pidfd, as: .delivery(pidfd: pidfd)) }
+        } else {
+            channel.waitsUntil = now + Limits.alertPauseMaximum
+        }
+        alerting.channels[receiver.id] = channel
+    }
+
+    private func takeDeliveries(_ view: AlertLedger.View, at now: MonotonicTime) {
+        for (id, var channel) in alerting.channels {
+            var status: Int32 = 0
+            guard let (process, message) = channel.running, waitpid(process, &status, WNOHANG) != 0 else {
+                continue
+            }
+            channel.running = nil
+            if status != 0 {
+                let failure = DeliveryFailure(rawValue: status >> 8 & 0xFF) ?? .other
+                if alerting.status.failures.updateValue(failure.text, forKey: id) != failure.text {
+                    record(.alert, "alerts don't get to \(message.receiver.label): \(failure.text)")
+                }
+                (channel.failures, channel.wasUnreachable) = (channel.failures + 1, failure == .unreachable)
+                channel.waitsUntil = now + min(.seconds(channel.failures), Limits.alertPauseMaximum)
+                alerting.status.ledger.failed(message, view)
+            } else if message.isProbe {
+                (channel.wasUnreachable, channel.waitsUntil) = (false, now + Limits.returnSpan)
+            } else {
+                (channel, alerting.status.failures[id]) = (Alerting.Channel(), nil)
+                alerting.status.ledger.delivered(message)
+                let trouble = message.incident.trouble
+                history.files.add(
+                    HistoryEntry(
+                        .alert, trouble.workload == nil ? "" : trouble.name,
+                        "sent by \(message.receiver.label): \(message.title)",
+                        details: ["alert": message.incident.id], at: Runner.wall()))
+            }
+            alerting.channels[id] = channel
+        }
+        // Another manager has got through.
+        for receiver in alerting.settings.receivers
+        where !alerting.status.ledger.incidents.contains(where: { $0.untold(to: receiver) > 0 }) {
+            alerting.status.failures[receiver.id] = nil
+        }
+    }
+}
+
+extension Limits {
+    /// Between two tries of one host at one receiver.
+    static let alertPauseMaximum = MonotonicTime.Span.seconds(5)
+}

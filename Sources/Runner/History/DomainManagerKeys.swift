@@ -1,0 +1,81 @@
+// The domain's managers, by their signed records in the store, and this host's own key where it is one.
+
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct DomainManagerKeys {
+    private(set) var own: ManagerKey?
+    /// Of the other hosts, verified.
+    private(set) var records: [String: ManagerRecord] = [:]
+    /// As they came. A record can come before the trust bundle that has its root.
+    private var heard: [String: [UInt8]] = [:]
+    private var trust: OrderTrust?
+
+    /// The keys for which data is sealed.
+    var readers: [X25519PublicKey] {
+        (records.values.map(\.sealKey) + (own.map { [$0.seal.publicKey] } ?? []))
+            .sorted { $0.bytes.lexicographicallyPrecedes($1.bytes) }
+    }
+
+    /// - Returns: the record, where it is new and counts.
+    mutating func hear(_ bytes: [UInt8], of host: String) -> ManagerRecord? {
+        guard heard[host] != bytes, WorkloadName.isLabel(host),
+            heard.values.reduce(bytes.count, { $0 + $1.count }) <= Limits.managerRecordsBytesMaximum
+        else { return nil }
+        let record = verified(bytes, of: host)
+        if let known = records[host] {
+            guard let record, record.revision >= known.revision || record.sealKey != known.sealKey else {
+                return nil
+            }
+        }
+        (heard[host], records[host]) = (bytes, record)
+        return record
+    }
+
+    private func verified(_ bytes: [UInt8], of host: String) -> ManagerRecord? {
+        trust.flatMap { ManagerRecord(canonical: bytes, $0, at: Runner.wall()) }.flatMap {
+            $0.host == host ? $0 : nil
+        }
+    }
+
+    /// Follows revocations, new roots, and this host's key.
+    ///
+    /// - Returns: whether something has changed.
+    mutating func review(_ placing: Placing) -> Bool {
+        guard let current = try? placing.trust.current() else { return false }
+        let (before, certificate, now) = (records, own?.certificate, Runner.wall())
+        let isNew = current != trust || records.values.contains { $0.certificate.notAfter <= now }
+        trust = current
+        if isNew {
+            for (host, bytes) in heard { records[host] = verified(bytes, of: host) }
+        }
+        own = ownKey(placing.paths.withDomain, current, isKnown: !isNew, at: now)
+        return records != before || own?.certificate != certificate
+    }
+
+    private func ownKey(_ paths: MeshPaths, _ trust: OrderTrust, isKnown: Bool, at now: WallTime)
+        -> ManagerKey?
+    {
+        for folder in [paths.policyKeyFolder, paths.policyFolder] {
+            guard
+                let bytes = OwnFile.read(
+                    folder + "/placement.cert", atMost: Limits.certificateBytesMaximum + 1)
+            else { continue }
+            if isKnown, let own, own.certificate.encoded == bytes, now < own.certificate.notAfter {
+                return own
+            }
+            guard let certificate = try? Certificate(canonical: bytes),
+                let seed = OwnFile.read(folder + "/placement.key", atMost: 32), seed.count == 32,
+                let key = ManagerKey(SigningKeyPair(seed: seed), certificate, trust, at: now)
+            else { continue }
+            return key
+        }
+        return nil
+    }
+}
+
+extension Limits {
+    /// Any host can write into the store.
+    static let managerRecordsBytesMaximum = 16 << 20
+}

@@ -1,0 +1,141 @@
+// This host's journal on its disk and in the domain's store, and the pages of other hosts on this disk.
+//
+// Theory of operation
+//
+//   A host writes its own pages alone. Each one is a key of the store, where hosts of earlier releases keep it and pass it over.
+//   Every runner copies the pages of the others to its disk, so `mesh history` reads files, and needs no other host.
+//
+//   No write waits for the disk, since a slow one would hold up heartbeats. On a full disk the pages stay in memory, and still
+//   go to the other hosts.
+
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct HistoryFiles {
+    private let paths: MeshPaths
+    private(set) var journal: Journal
+    private let writer = UInt64(clamping: Runner.wall().milliseconds)
+    private var unsaved: Set<Int> = []
+    private var savesAt = MonotonicTime(nanoseconds: 0)
+    /// Pages that the store may lack.
+    private var unshared: Set<Int> = []
+    /// The hash of the readers of each page that the store has.
+    private var sealedFor: [Int: UInt64] = [:]
+    private var sharesAt = MonotonicTime(nanoseconds: 0)
+    private var absorbsUntil = MonotonicTime(nanoseconds: 0)
+
+    init(_ paths: MeshPaths) {
+        self.paths = paths
+        var pages: [Int: [HistoryEntry]] = [:]
+        for number in OwnFile.list(paths.ownHistoryFolder).compactMap({ Int($0) }) {
+            pages[number] =
+                HistoryFiles.read("\(paths.ownHistoryFolder)/\(number)")
+                .flatMap(HistoryPage.init(canonical:))?.entries
+        }
+        journal = Journal(pages, seed: writer)
+    }
+
+    private static func read(_ path: String) -> [UInt8]? {
+        OwnFile.read(path, atMost: Limits.sharedPageBytesMaximum)
+    }
+
+    mutating func add(_ entry: HistoryEntry) { journal.add(entry) }
+
+    /// - Parameter isShared: whether there is a store to write to.
+    func next(isShared: Bool) -> MonotonicTime? {
+        .earlier(unsaved.isEmpty ? nil : savesAt, unshared.isEmpty || !isShared ? nil : sharesAt)
+    }
+
+    mutating func save(at now: MonotonicTime) {
+        unsaved.formUnion(journal.changed)
+        unshared.formUnion(journal.changed)
+        journal.changed = []
+        guard savesAt <= now else { return }
+        for number in unsaved {
+            let page = HistoryPage(journal.pages[number] ?? [])
+            guard write(page.encoded(), as: number, in: paths.ownHistoryFolder) else {
+                savesAt = now + .seconds(5)
+                return
+            }
+            unsaved.remove(number)
+        }
+    }
+
+    private func write(_ bytes: [UInt8], as number: Int, in folder: String) -> Bool {
+        do throws(RunnerFailure) {
+            if !OwnFile.isPrivateFolder(folder) {
+                try OwnFile.makeFolder(paths.historyFolder)
+                try OwnFile.makeFolder(folder)
+            }
+            try OwnFile.replace("\(folder)/\(number)", bytes, isSynced: false)
+            return true
+        } catch { return false }
+    }
+
+    // MARK: The store
+
+    /// All of it is about to be read.
+    mutating func enterStore(at now: MonotonicTime) {
+        (unshared, sealedFor, absorbsUntil) = (Set(journal.pages.keys), [:], now + .seconds(60))
+    }
+
+    mutating func hear(
+        _ key: String, _ value: [UInt8], as own: String, _ reader: ManagerSeal?, at now: MonotonicTime
+    ) {
+        guard let (host, number) = HistoryPage.place(of: key), var page = HistoryPage(canonical: value) else {
+            return
+        }
+        guard host == own else { return keep(value, as: number, of: host) }
+        if page.entries == HistoryPage(journal.pages[number] ?? []).withoutOutputs {
+            sealedFor[number] = page.readers
+            unshared.remove(number)
+        } else if page.writer != writer {
+            // This host was installed anew or restored from a copy, and the domain remembers more than its disk.
+            page.open(by: reader)
+            if now < absorbsUntil { journal.absorb(page.entries, of: number) }
+            unshared.insert(number)
+        }
+    }
+
+    private func keep(_ bytes: [UInt8], as number: Int, of host: String) {
+        let folder = "\(paths.otherHistoriesFolder)/\(host)"
+        guard HistoryFiles.read("\(folder)/\(number)") != bytes,
+            access(folder, F_OK) == 0
+                || OwnFile.list(paths.otherHistoriesFolder).count < Limits.historyHostsMaximum
+        else { return }
+        _ = write(bytes, as: number, in: folder)
+    }
+
+    /// Other managers are to read the outputs from now on.
+    mutating func reseal(for readers: [X25519PublicKey]) {
+        let hash = HistoryPage.hash(of: readers)
+        for (number, entries) in journal.pages
+        where sealedFor[number] != hash && entries.contains(where: { !$0.output.isEmpty }) {
+            unshared.insert(number)
+        }
+    }
+
+    /// A few pages at a time, so that orders and heartbeats don't wait behind them.
+    mutating func share(by placing: Placing, for readers: [X25519PublicKey], at now: MonotonicTime) {
+        guard !unshared.isEmpty, sharesAt <= now else { return }
+        sharesAt = now + .milliseconds(250)
+        for number in unshared.sorted().prefix(4) {
+            let page = HistoryPage(journal.pages[number] ?? [])
+                .shared(by: writer, for: readers, seed: ManagerSeal.random())
+            placing.store?.write(HistoryPage.key(of: placing.host, number), page.encoded())
+            sealedFor[number] = page.readers
+            unshared.remove(number)
+        }
+    }
+}
+
+extension ManagerSeal {
+    static func random() -> [UInt8] { (0..<32).map { _ in UInt8.random(in: 0...255) } }
+}
+
+extension Limits {
+    /// Other hosts whose histories a host keeps. Any host of the domain could make up more.
+    static let historyHostsMaximum = 256
+}

@@ -1,0 +1,30 @@
+// The person and the command behind a connection to the runner, as far as the kernel tells.
+
+import CLinuxShims
+import Glibc
+
+struct OrderAuthor {
+    /// `root`, or `ann as root` behind sudo.
+    private(set) var user = "unknown"
+    /// The verb alone, since arguments may be secrets.
+    private(set) var command = "mesh"
+
+    init(at socket: Int32) {
+        var (process, id): (pid_t, uid_t) = (0, 0)
+        guard mesh_peer_credentials(socket, &process, &id) == 0 else { return }
+        func words(_ file: String) -> [String] {
+            (OwnFile.read("/proc/\(process)/\(file)", atMost: 1 << 18) ?? []).split(separator: 0)
+                .map { String(decoding: $0, as: UTF8.self) }
+        }
+        user = getpwuid(id).map { String(cString: $0.pointee.pw_name) } ?? "user \(id)"
+        if let person = words("environ").first(where: { $0.hasPrefix("SUDO_USER=") })?.dropFirst(10),
+            !person.isEmpty, person != user
+        {
+            user = "\(person.prefix(32)) as \(user)"
+        }
+        let verbs = words("cmdline").dropFirst()
+        let isNoun = ["hosts", "image", "volume", "trust"].contains(verbs.first)
+        command = (["mesh"] + verbs.prefix(isNoun ? 2 : 1).map { String($0.prefix(32)) }).joined(
+            separator: " ")
+    }
+}
