@@ -2,6 +2,7 @@
 #include "held_dials.h"
 
 #include <arpa/inet.h>
+#include <endian.h>
 #include <errno.h>
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_tables.h>
@@ -15,15 +16,17 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { QUEUE = 0, WAITING_MAXIMUM = 1024, FLAGS_OFFSET = 13 };
+enum { QUEUE = 0, WAITING_MAXIMUM = 1024, FLAGS_OFFSET = 13, ADDRESSES_OFFSET = 12, LOOPBACK_INDEX = 1 };
 enum { FIN_SYN_RST_ACK = 0x17, SYN = 0x02 };
 
-static const char table_name[] = "mesh", chain_name[] = "dials";
+static const char table_name[] = "mesh";
 
 /// Messages one behind the other, with attributes inside each other.
 struct writer {
-    _Alignas(struct nlmsghdr) char bytes[4096];
+    _Alignas(struct nlmsghdr) char bytes[8192];
     size_t size;
+    /// The chain that rules are added to.
+    const char *chain;
     uint32_t sequence;
 };
 
@@ -68,12 +71,13 @@ static void put_number(struct writer *out, int type, uint32_t number) {
     put(out, type, &number, sizeof number);
 }
 
-/// One byte, as a value of its own.
-static void put_byte(struct writer *out, int type, uint8_t byte) {
+static void put_value(struct writer *out, int type, const void *value, size_t size) {
     struct nlattr *data = open_attribute(out, type | NLA_F_NESTED);
-    put(out, NFTA_DATA_VALUE, &byte, 1);
+    put(out, NFTA_DATA_VALUE, value, size);
     close_attribute(out, data);
 }
+
+static void put_byte(struct writer *out, int type, uint8_t byte) { put_value(out, type, &byte, 1); }
 
 // An expression of a rule: its element, and what it says.
 struct expression {
@@ -92,30 +96,57 @@ static void end_expression(struct writer *out, struct expression expression) {
     close_attribute(out, expression.element);
 }
 
-static void compare(struct writer *out, enum nft_cmp_ops operation, uint8_t byte) {
+static void compare_bytes(struct writer *out, enum nft_cmp_ops operation, const void *value, size_t size) {
     struct expression expression = begin_expression(out, "cmp");
     put_number(out, NFTA_CMP_SREG, NFT_REG_1);
     put_number(out, NFTA_CMP_OP, operation);
-    put_byte(out, NFTA_CMP_DATA, byte);
+    put_value(out, NFTA_CMP_DATA, value, size);
+    end_expression(out, expression);
+}
+
+static void compare(struct writer *out, enum nft_cmp_ops operation, uint8_t byte) {
+    compare_bytes(out, operation, &byte, 1);
+}
+
+static void load_meta(struct writer *out, enum nft_meta_keys key) {
+    struct expression expression = begin_expression(out, "meta");
+    put_number(out, NFTA_META_DREG, NFT_REG_1);
+    put_number(out, NFTA_META_KEY, key);
+    end_expression(out, expression);
+}
+
+static void load(struct writer *out, enum nft_payload_bases header, uint32_t offset, uint32_t size) {
+    struct expression expression = begin_expression(out, "payload");
+    put_number(out, NFTA_PAYLOAD_DREG, NFT_REG_1);
+    put_number(out, NFTA_PAYLOAD_BASE, header);
+    put_number(out, NFTA_PAYLOAD_OFFSET, offset);
+    put_number(out, NFTA_PAYLOAD_LEN, size);
     end_expression(out, expression);
 }
 
 static void is_protocol(struct writer *out, uint8_t protocol) {
-    struct expression expression = begin_expression(out, "meta");
-    put_number(out, NFTA_META_DREG, NFT_REG_1);
-    put_number(out, NFTA_META_KEY, NFT_META_L4PROTO);
-    end_expression(out, expression);
+    load_meta(out, NFT_META_L4PROTO);
     compare(out, NFT_CMP_EQ, protocol);
 }
 
-static void is_no_first_segment(struct writer *out) {
-    struct expression expression = begin_expression(out, "payload");
-    put_number(out, NFTA_PAYLOAD_DREG, NFT_REG_1);
-    put_number(out, NFTA_PAYLOAD_BASE, NFT_PAYLOAD_TRANSPORT_HEADER);
-    put_number(out, NFTA_PAYLOAD_OFFSET, FLAGS_OFFSET);
-    put_number(out, NFTA_PAYLOAD_LEN, 1);
+static void is_family(struct writer *out, uint8_t family) {
+    load_meta(out, NFT_META_NFPROTO);
+    compare(out, NFT_CMP_EQ, family);
+}
+
+/// The rest of the rule is for a few packets a second.
+static void is_rare(struct writer *out) {
+    struct expression expression = begin_expression(out, "limit");
+    const uint64_t rate = htobe64(10), seconds = htobe64(1);
+    put(out, NFTA_LIMIT_RATE, &rate, sizeof rate);
+    put(out, NFTA_LIMIT_UNIT, &seconds, sizeof seconds);
+    put_number(out, NFTA_LIMIT_BURST, 20);
     end_expression(out, expression);
-    expression = begin_expression(out, "bitwise");
+}
+
+static void is_no_first_segment(struct writer *out) {
+    load(out, NFT_PAYLOAD_TRANSPORT_HEADER, FLAGS_OFFSET, 1);
+    struct expression expression = begin_expression(out, "bitwise");
     put_number(out, NFTA_BITWISE_SREG, NFT_REG_1);
     put_number(out, NFTA_BITWISE_DREG, NFT_REG_1);
     put_number(out, NFTA_BITWISE_LEN, 1);
@@ -173,7 +204,7 @@ static struct rule begin_rule(struct writer *out, int flags) {
     struct rule rule = {.message = begin(out, NFNL_SUBSYS_NFTABLES, NFT_MSG_NEWRULE,
                                          NLM_F_CREATE | NLM_F_APPEND | flags, NFPROTO_INET, 0)};
     put_text(out, NFTA_RULE_TABLE, table_name);
-    put_text(out, NFTA_RULE_CHAIN, chain_name);
+    put_text(out, NFTA_RULE_CHAIN, out->chain);
     rule.list = open_attribute(out, NFTA_RULE_EXPRESSIONS | NLA_F_NESTED);
     return rule;
 }
@@ -183,41 +214,108 @@ static void end_rule(struct writer *out, struct rule rule) {
     end(out, rule.message);
 }
 
-static void write_table(struct writer *out, enum way way) {
-    end(out, begin(out, 0, NFNL_MSG_BATCH_BEGIN, 0, AF_UNSPEC, NFNL_SUBSYS_NFTABLES));
-
-    struct nlmsghdr *table = begin(out, NFNL_SUBSYS_NFTABLES, NFT_MSG_NEWTABLE, NLM_F_CREATE, NFPROTO_INET, 0);
-    put_text(out, NFTA_TABLE_NAME, table_name);
-    end(out, table);
-
+static void begin_chain(struct writer *out, const char *name, enum nf_inet_hooks place) {
     struct nlmsghdr *chain = begin(out, NFNL_SUBSYS_NFTABLES, NFT_MSG_NEWCHAIN, NLM_F_CREATE, NFPROTO_INET, 0);
     put_text(out, NFTA_CHAIN_TABLE, table_name);
-    put_text(out, NFTA_CHAIN_NAME, chain_name);
+    put_text(out, NFTA_CHAIN_NAME, name);
     struct nlattr *hook = open_attribute(out, NFTA_CHAIN_HOOK | NLA_F_NESTED);
-    put_number(out, NFTA_HOOK_HOOKNUM, NF_INET_LOCAL_IN);
+    put_number(out, NFTA_HOOK_HOOKNUM, place);
     put_number(out, NFTA_HOOK_PRIORITY, 0);
     close_attribute(out, hook);
     put_text(out, NFTA_CHAIN_TYPE, "filter");
     end(out, chain);
+    out->chain = name;
+}
 
+static void end_letting_in(struct writer *out, struct rule rule) {
+    let_in(out);
+    end_rule(out, rule);
+}
+
+static void end_holding(struct writer *out, struct rule rule, enum way way) {
+    hold(out, way);
+    end_rule(out, rule);
+}
+
+static void begin_dials(struct writer *out) {
+    begin_chain(out, "dials", NF_INET_LOCAL_IN);
     struct rule rule = begin_rule(out, 0);
     is_protocol(out, IPPROTO_TCP);
     is_no_first_segment(out);
-    let_in(out);
-    end_rule(out, rule);
-    rule = begin_rule(out, 0);
+    end_letting_in(out, rule);
+}
+
+static void write_mesh_rules(struct writer *out, enum way way) {
+    begin_dials(out);
+    struct rule rule = begin_rule(out, 0);
     has_socket(out);
-    let_in(out);
-    end_rule(out, rule);
+    end_letting_in(out, rule);
     rule = begin_rule(out, 0);
     is_protocol(out, IPPROTO_TCP);
-    hold(out, way);
-    end_rule(out, rule);
+    end_holding(out, rule, way);
     rule = begin_rule(out, NLM_F_ACK);
     is_protocol(out, IPPROTO_UDP);
-    hold(out, way);
-    end_rule(out, rule);
+    end_holding(out, rule, way);
+}
 
+/// A rule for TCP from the workload's address to the same.
+static struct rule begin_own_rule(struct writer *out, uint32_t own) {
+    const uint32_t addresses[] = {htonl(own), htonl(own)};
+    struct rule rule = begin_rule(out, 0);
+    is_protocol(out, IPPROTO_TCP);
+    is_family(out, NFPROTO_IPV4);
+    load(out, NFT_PAYLOAD_NETWORK_HEADER, ADDRESSES_OFFSET, sizeof addresses);
+    compare_bytes(out, NFT_CMP_EQ, addresses, sizeof addresses);
+    return rule;
+}
+
+static void write_workload_rules(struct writer *out, enum way way, uint32_t own) {
+    static const struct {
+        uint8_t family, icmp, echo_request, destination_offset, first_group;
+    } families[] = {{NFPROTO_IPV4, IPPROTO_ICMP, 8, 16, 224}, {NFPROTO_IPV6, IPPROTO_ICMPV6, 128, 24, 0xFF}};
+    begin_dials(out);
+    // A transparent socket is the sidecar's, which has to hear of each connection.
+    struct rule rule = begin_own_rule(out, own);
+    has_socket(out);
+    compare(out, NFT_CMP_EQ, 0);
+    end_letting_in(out, rule);
+    end_holding(out, begin_own_rule(out, own), way);
+
+    begin_chain(out, "sent", NF_INET_LOCAL_OUT);
+    rule = begin_rule(out, 0);
+    is_protocol(out, IPPROTO_TCP);
+    end_letting_in(out, rule);
+    rule = begin_rule(out, 0);
+    const uint32_t loopback = LOOPBACK_INDEX;
+    load_meta(out, NFT_META_OIF);
+    compare_bytes(out, NFT_CMP_EQ, &loopback, sizeof loopback);
+    end_letting_in(out, rule);
+    for (int index = 0; index < 2; index++) {
+        rule = begin_rule(out, 0);
+        is_protocol(out, families[index].icmp);
+        load(out, NFT_PAYLOAD_TRANSPORT_HEADER, 0, 1);
+        compare(out, NFT_CMP_EQ, families[index].echo_request);
+        end_holding(out, rule, way);
+        rule = begin_rule(out, index == 1 ? NLM_F_ACK : 0);
+        is_protocol(out, IPPROTO_UDP);
+        is_family(out, families[index].family);
+        load(out, NFT_PAYLOAD_NETWORK_HEADER, families[index].destination_offset, 1);
+        compare(out, NFT_CMP_GTE, families[index].first_group);
+        is_rare(out);
+        end_holding(out, rule, way);
+    }
+}
+
+static void write_table(struct writer *out, enum way way, uint32_t own) {
+    end(out, begin(out, 0, NFNL_MSG_BATCH_BEGIN, 0, AF_UNSPEC, NFNL_SUBSYS_NFTABLES));
+    struct nlmsghdr *table = begin(out, NFNL_SUBSYS_NFTABLES, NFT_MSG_NEWTABLE, NLM_F_CREATE, NFPROTO_INET, 0);
+    put_text(out, NFTA_TABLE_NAME, table_name);
+    end(out, table);
+    if (own == 0) {
+        write_mesh_rules(out, way);
+    } else {
+        write_workload_rules(out, way, own);
+    }
     end(out, begin(out, 0, NFNL_MSG_BATCH_END, 0, AF_UNSPEC, NFNL_SUBSYS_NFTABLES));
 }
 
@@ -261,16 +359,16 @@ int mesh_dials_socket(void) {
     return -1;
 }
 
-int mesh_hold_dials(int descriptor) {
+int mesh_hold_dials(int descriptor, uint32_t own) {
     struct writer queue = {.size = 0};
     write_queue(&queue);
     if (say(descriptor, &queue) != 0) return -1;
     // The target first: a kernel that has to look for the module of an expression takes 10 ms to say that it has none.
     struct writer table = {.size = 0};
-    write_table(&table, BY_TARGET);
+    write_table(&table, BY_TARGET, own);
     if (say(descriptor, &table) == 0) return 0;
     table = (struct writer){.size = 0};
-    write_table(&table, BY_EXPRESSION);
+    write_table(&table, BY_EXPRESSION, own);
     return say(descriptor, &table);
 }
 
@@ -314,8 +412,8 @@ static int judge(int descriptor, int type, uint32_t verdict, uint32_t number) {
     return send(descriptor, out.bytes, out.size, 0) < 0 ? -1 : 0;
 }
 
-int mesh_release_dial(int descriptor, uint32_t number) {
-    return judge(descriptor, NFQNL_MSG_VERDICT, NF_ACCEPT, number);
+int mesh_release_dial(int descriptor, uint32_t number, int passes) {
+    return judge(descriptor, NFQNL_MSG_VERDICT, passes ? NF_ACCEPT : NF_DROP, number);
 }
 
 int mesh_forget_dials(int descriptor) {

@@ -32,12 +32,6 @@ static int is_loopback(const struct inet_diag_msg *message) {
     return IN6_IS_ADDR_LOOPBACK(&address);
 }
 
-// The sidecar's own name server at 127.0.0.11, port 53.
-static int is_ours(const struct inet_diag_msg *message) {
-    return message->idiag_family == AF_INET && ntohl(message->id.idiag_src[0]) == 0x7F00000B &&
-           ntohs(message->id.idiag_sport) == 53;
-}
-
 static int is_ipv6_only(const struct nlmsghdr *header, const struct inet_diag_msg *message) {
     int size = (int)NLMSG_PAYLOAD(header, sizeof *message);
     for (const struct rtattr *part = (const struct rtattr *)(message + 1); RTA_OK(part, size);
@@ -54,6 +48,7 @@ static struct mesh_listener describe(const struct nlmsghdr *header, const struct
         .is_loopback = is_loopback(message),
         .address_size = message->idiag_family == AF_INET ? 4 : 16,
         .is_ipv6_only = message->idiag_family == AF_INET6 && is_ipv6_only(header, message),
+        .is_connected = message->idiag_state == STATE_ESTABLISHED,
         // Of a listener these are the connections that wait, and how many may: the kernel takes one more.
         .is_full = protocol == IPPROTO_TCP && message->idiag_rqueue > message->idiag_wqueue,
     };
@@ -100,24 +95,44 @@ struct listeners {
 static int take_listener(const struct nlmsghdr *header, int protocol, void *context, int count) {
     const struct listeners *listeners = context;
     const struct inet_diag_msg *message = NLMSG_DATA(header);
-    if (count >= listeners->capacity || message->id.idiag_sport == 0 || is_ours(message)) return count;
+    if (count >= listeners->capacity || message->id.idiag_sport == 0) return count;
     listeners->found[count] = describe(header, message, protocol);
     return count + 1;
 }
 
 int mesh_listeners(int diagnosis, int has_datagrams, struct mesh_listener *found, int capacity) {
     struct listeners listeners = {.found = found, .capacity = capacity};
-    const uint32_t listening = 1 << STATE_LISTEN, closed = 1 << STATE_CLOSED;
+    const uint32_t listening = 1 << STATE_LISTEN, bound = 1 << STATE_CLOSED | 1 << STATE_ESTABLISHED;
     int count = dump(diagnosis, AF_INET, IPPROTO_TCP, listening, 0, take_listener, &listeners);
     if (count < 0) return -1;
     // A kernel without IPv6, or that doesn't tell of UDP, has nobody there.
     int all = dump(diagnosis, AF_INET6, IPPROTO_TCP, listening, count, take_listener, &listeners);
     if (all >= 0) count = all;
     for (int family = 0; has_datagrams && family < 2; family++) {
-        all = dump(diagnosis, family ? AF_INET6 : AF_INET, IPPROTO_UDP, closed, count, take_listener, &listeners);
+        all = dump(diagnosis, family ? AF_INET6 : AF_INET, IPPROTO_UDP, bound, count, take_listener, &listeners);
         if (all >= 0) count = all;
     }
     return count;
+}
+
+int mesh_takes_datagram(int diagnosis, const struct mesh_connection *datagram) {
+    struct {
+        struct nlmsghdr header;
+        struct inet_diag_req_v2 request;
+    } question = {
+        .header = {.nlmsg_len = sizeof question, .nlmsg_type = SOCK_DIAG_BY_FAMILY, .nlmsg_flags = NLM_F_REQUEST},
+        .request = {.sdiag_family = AF_INET,
+                    .sdiag_protocol = IPPROTO_UDP,
+                    .id = {.idiag_sport = htons(datagram->source_port),
+                           .idiag_dport = htons(datagram->destination_port),
+                           .idiag_src = {htonl(datagram->source)},
+                           .idiag_dst = {htonl(datagram->destination)},
+                           .idiag_cookie = {INET_DIAG_NOCOOKIE, INET_DIAG_NOCOOKIE}}},
+    };
+    _Alignas(struct nlmsghdr) char answer[1024];
+    return send(diagnosis, &question, sizeof question, 0) >= 0 &&
+           recv(diagnosis, answer, sizeof answer, 0) >= (ssize_t)sizeof(struct nlmsghdr) &&
+           ((struct nlmsghdr *)answer)->nlmsg_type == SOCK_DIAG_BY_FAMILY;
 }
 
 struct connections {

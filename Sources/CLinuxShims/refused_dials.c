@@ -10,13 +10,15 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { MESH_HALF = 0xC6120000, RESET_AND_ACKNOWLEDGED = 0x14, PORT_UNREACHABLE = 0x0303, KEPT_BYTES = 128 };
+#include "multicast.h"
+
+enum { RANGE_STEP = 2, RESET_AND_ACKNOWLEDGED = 0x14, PORT_UNREACHABLE = 0x0303, KEPT_BYTES = 128 };
 
 // The index register holds the length of the IPv4 header from its load on.
 static struct sock_filter program[] = {
     BPF_STMT(BPF_LD | BPF_W | BPF_ABS, 12),
     BPF_STMT(BPF_ALU | BPF_AND | BPF_K, 0xFFFF0000),
-    BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, MESH_HALF, 0, 11),
+    BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, 0, 0, 11),
     BPF_STMT(BPF_LDX | BPF_B | BPF_MSH, 0),
     BPF_STMT(BPF_LD | BPF_B | BPF_ABS, 9),
     BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, 6, 3, 0),
@@ -32,11 +34,14 @@ static struct sock_filter program[] = {
     BPF_STMT(BPF_RET | BPF_K, 0),
 };
 
-int mesh_refused_dials(void) {
+int mesh_refused_dials(uint32_t range) {
+    struct sock_filter own[sizeof program / sizeof program[0]];
+    memcpy(own, program, sizeof own);
+    own[RANGE_STEP].k = range;
     // Of no protocol yet, so that nothing comes before the filter is there.
-    int descriptor = socket(AF_PACKET, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    int descriptor = mesh_packet_socket();
     if (descriptor < 0) return -1;
-    struct sock_fprog filter = {.len = sizeof program / sizeof program[0], .filter = program};
+    struct sock_fprog filter = {.len = sizeof program / sizeof program[0], .filter = own};
     struct sockaddr_ll address;
     memset(&address, 0, sizeof address);
     address.sll_family = AF_PACKET;

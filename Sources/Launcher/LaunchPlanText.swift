@@ -22,7 +22,7 @@ extension LaunchPlan {
         }
         lines += [
             "address     "
-                + (ownAddress == .unknown
+                + (ownAddress.v6 == nil
                     ? "the trust domain, made by the first launch, decides" : ownAddress.text),
             "folders     \(paths.runtime), \(paths.state), \(paths.config), \(paths.cache)",
             "sidecar     \(sidecar)",

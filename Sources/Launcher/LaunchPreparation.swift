@@ -79,6 +79,8 @@ struct LaunchPreparation {
             executable: executable, sidecar: try programs.own("mesh-sidecar"), environment: [],
             workingFolder: LaunchPreparation.workingFolder(), handed: handed, joins: arguments.joins,
             logsToStandardError: arguments.logsToStandardError)
+        plan.ownAddress = owner.address.moved(
+            to: try WorkloadRange.choose(configuration, in: owner.paths, keeps: arguments.action == .launch))
         plan.digest = owner.digest
         plan.published = published
         do throws(ConfigurationError) {

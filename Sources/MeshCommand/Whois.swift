@@ -13,7 +13,7 @@ struct Whois: Verb {
 
     @Argument(
         help: ArgumentHelp(
-            "An address as programs log it, such as 198.18.3.4, or the first digits (4 at least) of a flow's id.",
+            "An address as programs log it, such as 10.198.3.4, or the first digits (4 at least) of a flow's id.",
             valueName: "subject"))
     var given: String
 
@@ -30,7 +30,7 @@ struct Whois: Verb {
         guard isAddress || isFlow else {
             throw Complaint(
                 "\"\(subject)\" is neither an address nor the id of a flow",
-                fix: "give an address such as 198.18.3.4, or 4 to 32 hexadecimal digits", exitCode: 64)
+                fix: "give an address such as 10.198.3.4, or 4 to 32 hexadecimal digits", exitCode: 64)
         }
         var found = isAddress ? addresses(instances) : flows(instances)
         if found.isEmpty, isFlow { found = endedFlows() }

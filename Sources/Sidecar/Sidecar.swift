@@ -44,7 +44,7 @@ package enum Sidecar {
             }
             driver.socketEvents = events
             let bound = NIOLoopBound(driver, eventLoop: loop)
-            driver.sockets = NamespaceThread(launcher: launcherSocket) { event in
+            driver.sockets = NamespaceThread(launcher: launcherSocket, range: driver.range) { event in
                 loop.execute { bound.value.handle(event) }
             }
             driver.begin()

@@ -20,7 +20,7 @@ package enum HostAddresses {
             .filter { address in
                 guard let v4 = address.v4 else { return isDual && isGlobal(address.bytes) }
                 return v4 >> 24 != 127 && v4 >> 16 != 0xA9FE
-                    && v4 & ReservedAddress.networkMask != ReservedAddress.network
+                    && MeshRange(containing: v4) != .original
             }
             .sorted { order($0) < order($1) }
     }

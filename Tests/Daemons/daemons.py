@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 # Callers of the mesh, as a program sees them.
-CALLERS = "198.18.0.0/15"
+CALLERS = "10.198.0.0/15"
 
 
 @dataclass
@@ -98,7 +98,7 @@ DAEMONS = [
     Daemon("icecast2", "icecast2", "curl -sS http://icecast2.mesh:8000/status-json.xsl", "icestats"),
     Daemon("transmission-daemon", "transmission-daemon", python("transmission", "transmission-daemon"), "session-count",
            own="rpc-whitelist, rpc-host-whitelist",
-           prepare="""sed -i 's/"rpc-whitelist": .*/"rpc-whitelist": "198.18.*.*,198.19.*.*", "rpc-host-whitelist": "*.mesh",/' \
+           prepare="""sed -i 's/"rpc-whitelist": .*/"rpc-whitelist": "10.198.*.*,10.199.*.*", "rpc-host-whitelist": "*.mesh",/' \
                /etc/transmission-daemon/settings.json"""),
     Daemon("php-fpm", "php-fpm", python("fastcgi", "php8-2-fpm"), "hello from PHP", unit="php8.2-fpm.service",
            own="listen = 9000", prepare="""sed -i 's/^listen = .*/listen = 9000/' /etc/php/8.2/fpm/pool.d/www.conf

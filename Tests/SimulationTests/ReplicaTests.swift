@@ -176,9 +176,9 @@ import Testing
         let plain = world.launch(stateless)
         let (yes, no) = (world.ask(kv, "state.mesh"), world.ask(plain, "state.mesh"))
         world.run(for: .seconds(1))
-        #expect(world.sidecars[kv].answers[yes] == .address(SidecarCore.stateEndpoint.address))
+        #expect(world.sidecars[kv].answers[yes] == .address(MeshRange.original.state.address))
         #expect(world.sidecars[plain].answers[no] == .nameError)
-        #expect(world.sidecars[kv].listeners.contains(SidecarCore.stateEndpoint))
-        #expect(!world.sidecars[plain].listeners.contains(SidecarCore.stateEndpoint))
+        #expect(world.sidecars[kv].listeners.contains(MeshRange.original.state))
+        #expect(!world.sidecars[plain].listeners.contains(MeshRange.original.state))
     }
 }

@@ -213,7 +213,7 @@ extension World {
         case .listen(let address, let port):
             note(index, "listen \(address) \(port)")
             sidecars[index].listeners.insert(Endpoint(address, port.port))
-            if Endpoint(address, port.port) == SidecarCore.stateEndpoint { beginState(of: index) }
+            if Endpoint(address, port.port) == MeshRange.original.state { beginState(of: index) }
         case .unlisten(let address, let port):
             note(index, "unlisten \(address) \(port)")
             sidecars[index].listeners.remove(Endpoint(address, port.port))

@@ -214,11 +214,11 @@ struct UserlandStackTests {
         let (world, sidecar) = try begin()
         world.start("udp 198.18.0.53 53 query")
         let (tuple, data) = try #require(sidecar.datagram())
-        #expect(tuple.destination == IPv4Endpoint(StackNetwork.nameService, 53))
+        #expect(tuple.destination == IPv4Endpoint(IPv4Address(198, 18, 0, 53), 53))
         #expect(data == Array("query".utf8))
         sidecar.send(.datagram(tuple.reversed, Array("answer".utf8)))
         #expect(world.answer() == "6 answer")
-        close(try open(world, sidecar, "dns", to: IPv4Endpoint(StackNetwork.nameService, 53)))
+        close(try open(world, sidecar, "dns", to: IPv4Endpoint(IPv4Address(198, 18, 0, 53), 53)))
     }
 
     @Test("gateway and peers answer pings")

@@ -13,6 +13,7 @@
 #include "lent.h"
 #include "listening.h"
 #include "loop.h"
+#include "multicast.h"
 #include "namespace_probe.h"
 #include "namespaces.h"
 #include "processes.h"

@@ -19,9 +19,11 @@ struct mesh_listener {
     uint8_t is_ipv6_only;
     /// As many connections wait for the program as may.
     uint8_t is_full;
+    /// Of UDP: it takes the datagrams of one peer alone.
+    uint8_t is_connected;
 };
 
-/// Where somebody listens for TCP and, with `has_datagrams`, takes anybody's UDP; each port once or several times.
+/// Where somebody listens for TCP and, with `has_datagrams`, takes UDP; each port once or several times.
 /// Returns their number, at most `capacity`, or -1 with errno.
 int mesh_listeners(int diagnosis, int has_datagrams, struct mesh_listener *found, int capacity);
 
@@ -32,6 +34,9 @@ struct mesh_connection {
     uint16_t source_port;
     uint16_t destination_port;
 };
+
+/// Whether a UDP socket would get a datagram with these ends; 0 also where the kernel doesn't tell.
+int mesh_takes_datagram(int diagnosis, const struct mesh_connection *datagram);
 
 /// The connections that are open, or whose one half is. Returns their number, at most `capacity`, or -1 with errno.
 int mesh_connections(int diagnosis, struct mesh_connection *found, int capacity);

@@ -6,11 +6,11 @@ package enum NameFiles {
     /// The host's search list and options stay. A question is lost where a sidecar is replaced, so it is asked again
     /// after 2 s, and not after 5: some resolvers take that as the time for all tries, and a callee may need most of it.
     /// A short name is asked for as it is before the search list makes another one of it: it may be a workload's.
-    package static func resolver(host file: [UInt8]) -> String {
+    package static func resolver(host file: [UInt8], range: MeshRange = .original) -> String {
         let kept = lines(file).filter { ["search", "domain", "options", "sortlist"].contains($0[0]) }
         return
-            ([WorkloadResolver.line] + kept.map { $0.joined(separator: " ") }
-            + ["options timeout:2 attempts:5 ndots:0"])
+            (["nameserver \(range.nameService.address)"] + kept.map { $0.joined(separator: " ") }
+            + [WorkloadResolver.options])
             .map { $0 + "\n" }.joined()
     }
 
@@ -30,7 +30,7 @@ package enum NameFiles {
             "127.0.0.1 localhost", "::1 localhost ip6-localhost ip6-loopback",
             "\(address) \(workload.name).mesh \(workload.name).\(workload.namespace).mesh",
         ]
-        if hasState { written.append("\(IPAddress(v4: ReservedAddress.state)) state.mesh") }
+        if hasState { written.append("\(MeshRange(containing: own).state.address) state.mesh") }
         for name in known {
             if case .address(let address) = name.target { written.append("\(address) \(name.name)") }
         }

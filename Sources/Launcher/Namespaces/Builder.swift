@@ -59,12 +59,15 @@ struct Builder {
         var maker = maker
         let network = try NetworkSetup.make(
             plan.configuration.datapath, own: plan.ownAddress, pingGroups: plan.identity.pingGroups,
-            hasDoor: plan.configuration.hasDoor, by: &maker)
+            hasDoor: plan.configuration.hasDoor, host: HostSettings.read(), by: &maker)
         let descriptors = [maker.workload, maker.mesh, maker.tap].filter { $0 >= 0 }
         guard Packet.send(BuilderReport.network(network).encoded(), descriptors: descriptors, to: channel)
         else { throw LaunchFailure("the launcher is gone", fix: "") }
         if maker.dials >= 0 {
             Packet.send(BuilderReport.dials.encoded(), descriptors: [maker.dials], to: channel)
+        }
+        if maker.packets >= 0 {
+            Packet.send(BuilderReport.packets.encoded(), descriptors: [maker.packets], to: channel)
         }
     }
 

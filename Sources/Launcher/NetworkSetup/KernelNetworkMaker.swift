@@ -11,6 +11,8 @@ final class KernelNetworkMaker: NetworkMaker {
     private(set) var tap: Int32 = -1
     /// A netlink socket of M, by which its calls can be held; -1 where the kernel has none.
     private(set) var dials: Int32 = -1
+    /// The same of W.
+    private(set) var packets: Int32 = -1
 
     init() {}
 
@@ -30,6 +32,7 @@ final class KernelNetworkMaker: NetworkMaker {
         case .workload:
             workload = descriptor
             workloadNetlink = try RouteNetlink()
+            packets = mesh_dials_socket()
         case .mesh:
             mesh = descriptor
             meshNetlink = try RouteNetlink()
@@ -39,7 +42,7 @@ final class KernelNetworkMaker: NetworkMaker {
 
     func set(_ setting: NetworkPlan.Setting) throws(LaunchFailure) -> Bool {
         guard !SmallFile.set("/proc/sys/" + setting.path, to: setting.value) else { return true }
-        if setting.isOptional, errno == ENOENT { return false }
+        if setting.isOptional { return false }
         throw LaunchFailure(
             "can't set \(setting.path) to \(setting.value): \(errorText(errno))",
             fix: errno == EROFS ? "mount /proc/sys writable where mesh-launch starts" : "")
@@ -53,7 +56,8 @@ final class KernelNetworkMaker: NetworkMaker {
     }
 
     func makeTAP() throws(LaunchFailure) {
-        tap = try checked(mesh_open_tap(NetworkPlan.tapDevice), "can't open /dev/net/tun")
+        tap = try checked(
+            mesh_open_tap(NetworkPlan.tapDevice(besideVeth: mesh >= 0)), "can't open /dev/net/tun")
     }
 
     func perform(_ placed: NetworkPlan.Placed) throws(LaunchFailure) {
@@ -80,7 +84,8 @@ final class KernelNetworkMaker: NetworkMaker {
         case .workload:
             workloadNetlink = nil
             close(workload)
-            workload = -1
+            if packets >= 0 { close(packets) }
+            (workload, packets) = (-1, -1)
         case .mesh:
             meshNetlink = nil
             close(mesh)

@@ -1,18 +1,22 @@
 // The two network namespaces of a workload, as a value.
 //
 //   W, the workload's                               M, the mesh side
-//     w0    OWN/16  ─────────── veth pair ───────────  m0  169.254.77.1/32
-//     tap0  OWN/32, to the userland stack             lo  local 198.18.0.0/16, in table main
-//     lo    127.0.0.1, local 198.19.0.0/16
+//     eth0  OWN/16  ─────────── veth pair ───────────  m0  169.254.77.1/32
+//     tap0  to the userland stack                     lo  local 10.198.0.0/16, in table main
+//     lo    127.0.0.1, local 10.199.0.0/16
 //
-//   198.18.0.0/16 via w0; 198.18.0.1 and everything else into the TAP. On slirp there is no M and no
-//   veth, and the default route carries the mesh too.
+//   That is for the range 10.198.0.0/15 (`MeshRange`). Its lower half goes via eth0, as does that of the alias;
+//   10.198.0.1 and everything else into the TAP. On slirp there is no M and no veth: the TAP is called eth0, and
+//   the default route carries the mesh too.
 //
-//   Where ports are published to the outside, w0 has a second address, 169.254.77.2, to which clients' connections
+//   Programs take the address of the default route's device, or want the only one there is (consul). So on veth the TAP
+//   has none, and the default route names eth0, behind two routes of /1 that lead into the TAP.
+//
+//   Where ports are published to the outside, eth0 has a second address, 169.254.77.2, to which clients' connections
 //   are made from their own addresses: M takes every address for its own (`local default`), and a rule of W's leads
-//   what comes from that address back by w0, and nothing else.
+//   what comes from that address back by eth0, and nothing else.
 //
-//   w0's prefix makes no route. It tells programs that serve their own network alone (dnsmasq, named's `localnets`) that
+//   eth0's prefix makes no route. It tells programs that serve their own network alone (dnsmasq, named's `localnets`) that
 //   callers are in it, while those from outside the mesh aren't.
 //
 //   M's AnyIP route stands in table main, since table local is searched first, where it would swallow
@@ -20,7 +24,7 @@
 //
 //   IPv6, on veth alone and where the kernel has it, in the domain's own /48:
 //
-//     w0    OWN6/128 ────────── the same veth ─────────  m0  fe80::1/128
+//     eth0  OWN6/128 ────────── the same veth ─────────  m0  fe80::1/128
 //     lo    local, the upper /49                         lo  local, the lower /49, in table main
 //
 //   The lower /49 goes via fe80::1; nothing else leads out of W. No address is looked for on the wire
@@ -36,7 +40,7 @@ package struct NetworkPlan: Equatable, Sendable {
     package struct Setting: Equatable, Sendable {
         package var path: String
         package var value: String
-        /// Kernels built without IPv6 lack some.
+        /// The kernel may lack it, or refuse it.
         package var isOptional = false
     }
 
@@ -68,18 +72,15 @@ package struct NetworkPlan: Equatable, Sendable {
     package static let vethMTU: UInt32 = 1500
     /// Above 21,885 libslirp stalls; see the design's section 2.
     package static let tapMTU: UInt32 = 16_384
-    package static let workloadDevice = "w0"
+    package static let workloadDevice = WorkloadDevice.name
     package static let meshDevice = "m0"
-    package static let tapDevice = "tap0"
+    package static func tapDevice(besideVeth: Bool) -> String { besideVeth ? "tap0" : workloadDevice }
     /// Devices that are made with these indexes needn't be asked for theirs; lo's is always 1.
-    package static let workloadDeviceIndex: Int32 = 10
+    package static let workloadDeviceIndex = WorkloadDevice.index
     package static let meshDeviceIndex: Int32 = 11
     package static let meshGateway = IPAddress(v4: 0xA9FE_4D01)
-    package static let stackGateway = IPAddress(v4: 0xC612_0001)
     /// fe80::1
     package static let meshGatewayV6 = IPAddress(high: 0xFE80 << 48, low: 1)
-    package static let virtualAddresses = AddressPrefix(IPAddress(v4: 0xC612_0000), 16)
-    package static let localHalf = AddressPrefix(IPAddress(v4: 0xC613_0000), 16)
 
     package var steps: [Placed]
     /// After the others, and each may fail: then there is no IPv6.
@@ -93,35 +94,39 @@ package struct NetworkPlan: Equatable, Sendable {
     ) {
         let source = IPAddress(v4: own.v4)
         steps = [Placed(space: .workload, step: .up("lo"))]
-        if datapath == .veth { steps += NetworkPlan.veth(source) }
-        if hasTAP { steps += NetworkPlan.tap(source) }
+        if datapath == .veth { steps += NetworkPlan.veth(source, own.ranges) }
+        if hasTAP {
+            let gateway = IPAddress(v4: own.ranges.own.gateway.number)
+            steps += NetworkPlan.tap(besideVeth: datapath == .veth, source, gateway)
+        }
         if hasDoor, datapath == .veth { steps += NetworkPlan.door }
         // Last, since the kernel wants its source to be there. Without one, a program's datagrams to a peer's
         // local half would come from that very address, and not from where the peer's datagrams went.
-        steps.append(
-            Placed(
-                space: .workload,
-                step: .route(
-                    Route(
-                        destination: NetworkPlan.localHalf, device: "lo", source: source, isLocal: true,
-                        isInMainTable: false))))
+        var locals = [AddressPrefix(IPAddress(v4: VirtualAddresses.localHalf(of: own.ranges.own.first)), 16)]
+        if own.ranges.own != .original { locals.append(AddressPrefix(IPAddress(v4: StandIns.base), 24)) }
+        for local in locals {
+            let route = Route(
+                destination: local, device: "lo", source: source, isLocal: true, isInMainTable: false)
+            steps.append(Placed(space: .workload, step: .route(route)))
+        }
         stepsOfIPv6 = datapath == .veth ? own.v6.map(NetworkPlan.ipv6) ?? [] : []
     }
 
-    private static func veth(_ own: IPAddress) -> [Placed] {
-        let mesh: [Step] = [
+    private static func veth(_ own: IPAddress, _ ranges: LaunchRanges) -> [Placed] {
+        var mesh: [Step] = [
             .up("lo"), .address(AddressPrefix(meshGateway), meshDevice), .up(meshDevice),
             .route(Route(destination: AddressPrefix(own), device: meshDevice)),
-            .route(Route(destination: virtualAddresses, device: "lo", isLocal: true)),
         ]
-        let workload: [Step] = [
-            .address(AddressPrefix(own, virtualAddresses.length), workloadDevice), .up(workloadDevice),
+        var workload: [Step] = [
+            .address(AddressPrefix(own, 16), workloadDevice), .up(workloadDevice),
             .route(Route(destination: AddressPrefix(meshGateway), device: workloadDevice, source: own)),
-            .route(
-                Route(
-                    destination: virtualAddresses, gateway: meshGateway, device: workloadDevice,
-                    source: own)),
         ]
+        for case let range? in [ranges.own, ranges.alias] {
+            let peers = AddressPrefix(IPAddress(v4: range.first), 16)
+            mesh.append(.route(Route(destination: peers, device: "lo", isLocal: true)))
+            workload.append(
+                .route(Route(destination: peers, gateway: meshGateway, device: workloadDevice, source: own)))
+        }
         return mesh.map { Placed(space: .mesh, step: $0) }
             + workload.map { Placed(space: .workload, step: $0) }
     }
@@ -141,15 +146,23 @@ package struct NetworkPlan: Equatable, Sendable {
         ]
     }()
 
-    private static func tap(_ own: IPAddress) -> [Placed] {
-        let steps: [Step] = [
-            .mtu(tapDevice, tapMTU), .address(AddressPrefix(own), tapDevice), .up(tapDevice),
-            .route(Route(destination: AddressPrefix(stackGateway), device: tapDevice, source: own)),
-            .route(
-                Route(
-                    destination: AddressPrefix(IPAddress(v4: 0), 0), gateway: stackGateway,
-                    device: tapDevice, source: own)),
+    private static func tap(besideVeth: Bool, _ own: IPAddress, _ gateway: IPAddress) -> [Placed] {
+        let device = tapDevice(besideVeth: besideVeth)
+        let all = AddressPrefix(IPAddress(v4: 0), 0)
+        let halves = [AddressPrefix(IPAddress(v4: 0), 1), AddressPrefix(IPAddress(v4: 1 << 31), 1)]
+        var steps: [Step] = [.mtu(device, tapMTU)]
+        if !besideVeth { steps.append(.address(AddressPrefix(own), device)) }
+        steps += [
+            .up(device), .route(Route(destination: AddressPrefix(gateway), device: device, source: own)),
         ]
+        for destination in besideVeth ? halves : [all] {
+            steps.append(
+                .route(Route(destination: destination, gateway: gateway, device: device, source: own)))
+        }
+        if besideVeth {
+            steps.append(
+                .route(Route(destination: all, gateway: meshGateway, device: workloadDevice, source: own)))
+        }
         return steps.map { Placed(space: .workload, step: $0) }
     }
 
@@ -185,7 +198,8 @@ package struct NetworkPlan: Equatable, Sendable {
         // A new namespace may inherit the host's forwarding.
         let common = [Setting(path: "net/ipv4/ip_forward", value: "0")]
         switch space {
-        case .mesh: return common
+        // Deliveries come from the callers' ports, which those use again within a second.
+        case .mesh: return common + [Setting(path: "net/ipv4/tcp_tw_reuse", value: "1", isOptional: true)]
         case .workload:
             return common + [
                 Setting(path: "net/ipv4/ip_unprivileged_port_start", value: "0"),

@@ -6,6 +6,7 @@ package struct OwnAddress: Equatable, Sendable {
     package var v4: UInt32
     /// Nil while there is no domain.
     package var v6: IPAddress?
+    package var ranges = LaunchRanges()
 
     /// What stands for it in a dry run before there is a domain.
     package static let unknown = OwnAddress(v4: 0, v6: nil)
@@ -19,6 +20,13 @@ package struct OwnAddress: Equatable, Sendable {
     package init(_ workload: WorkloadName, domain: TrustDomainID) {
         v4 = VirtualAddresses.preferred(workload, domain: domain)
         v6 = VirtualAddresses.v6(of: v4, domain: domain)
+    }
+
+    /// The same workload's addresses in other ranges.
+    package func moved(to ranges: LaunchRanges) -> OwnAddress {
+        var moved = OwnAddress(v4: v4 == 0 ? 0 : ranges.own.twin(of: v4), v6: v6)
+        moved.ranges = ranges
+        return moved
     }
 
     /// How long the node may take to make a local domain, the first time that this user starts anything.

@@ -44,7 +44,9 @@ struct InstanceFolder {
             let flags = plan.flags.encoded(of: plan.configuration.workload)
             try SmallFile.make(path + "/" + MeshPaths.flagsName, flags)
         }
-        try SmallFile.make(path + "/resolv.conf", InstanceFolder.resolver(), mode: 0o644)
+        try SmallFile.make(path + "/" + LaunchRanges.fileName, plan.ownAddress.ranges.file)
+        try SmallFile.make(
+            path + "/resolv.conf", InstanceFolder.resolver(plan.ownAddress.ranges.own), mode: 0o644)
         let hosts = NameFiles.hosts(
             plan.configuration.workload, own: plan.ownAddress.v4,
             host: plan.image?.hostName ?? InstanceFolder.hostName(),
@@ -83,8 +85,8 @@ struct InstanceFolder {
         ]).encoded()
     }
 
-    private static func resolver() -> [UInt8] {
-        Array(NameFiles.resolver(host: SmallFile.read("/etc/resolv.conf") ?? []).utf8)
+    private static func resolver(_ range: MeshRange) -> [UInt8] {
+        Array(NameFiles.resolver(host: SmallFile.read("/etc/resolv.conf") ?? [], range: range).utf8)
     }
 
     private static func hostName() -> String {

@@ -9,6 +9,8 @@ enum BuilderReport: Equatable {
     case network(SidecarNetwork)
     /// Beside it a netlink socket of M, by which calls can be held there.
     case dials
+    /// The same of W.
+    case packets
     case initial(processID: Int32)
     case failed(String)
 }
@@ -45,6 +47,7 @@ extension BuilderReport {
         case .initial(let id): CBOR.array([.unsigned(4), .signed(id)]).encoded()
         case .failed(let why): CBOR.array([.unsigned(5), .text(why)]).encoded()
         case .dials: CBOR.array([.unsigned(6)]).encoded()
+        case .packets: CBOR.array([.unsigned(7)]).encoded()
         }
     }
 
@@ -52,6 +55,7 @@ extension BuilderReport {
         guard case .array(let parts)? = try? CBOR(canonical: bytes) else { return nil }
         switch (parts.first, parts.count) {
         case (.unsigned(6), 1): self = .dials
+        case (.unsigned(7), 1): self = .packets
         case (.unsigned(3), 4):
             guard case .text(let name) = parts[1], case .bool(let hasTAP) = parts[2],
                 case .bool(let hasIPv6) = parts[3],

@@ -77,8 +77,14 @@ struct SidecarSupervision {
 
     /// - Parameter socket: of M, by which calls can be held there.
     mutating func dialsCanBeHeld(by socket: Int32) {
-        kept.hold(by: socket)
+        kept.dials.socket = socket
         holdDials()
+    }
+
+    /// - Parameter socket: the same of W.
+    mutating func packetsCanBeHeld(by socket: Int32) {
+        kept.packets.socket = socket
+        holdPackets()
     }
 
     mutating func speaks(_ version: UInt64) {
@@ -87,6 +93,7 @@ struct SidecarSupervision {
         send(.speaks(LaunchSpeech.own))
         if wordBy != nil { introduce() }
         holdDials()
+        holdPackets()
     }
 
     mutating func keep(_ name: String, _ descriptors: [Int32]) {
@@ -95,7 +102,9 @@ struct SidecarSupervision {
 
     mutating func release(_ name: String) { kept.release(name) }
 
-    func goOn(_ dial: UInt32) { kept.goOn(dial) }
+    func goOn(_ dial: UInt32) { kept.dials.judge(dial, passes: true) }
+
+    func judge(_ packet: UInt32, passes: Bool) { kept.packets.judge(packet, passes: passes) }
 
     mutating func workloadRuns(_ process: pid_t) {
         workload = process
@@ -171,8 +180,16 @@ struct SidecarSupervision {
     }
 
     private mutating func holdDials() {
-        guard speech >= LaunchSpeech.keeping, network != nil, let dials = kept.beginHolding() else { return }
+        guard speech >= LaunchSpeech.keeping, network != nil, let dials = kept.dials.begin(own: 0) else {
+            return
+        }
         send(.dials, [dials])
+    }
+
+    private mutating func holdPackets() {
+        guard speech > 0 else { return }
+        guard speech >= LaunchSpeech.judging else { return kept.packets.end() }
+        if let packets = kept.packets.begin(own: plan.ownAddress.v4) { send(.packets, [packets]) }
     }
 
     /// Starts the userland stack that the sidecar asks for; it ends with that sidecar.

@@ -184,6 +184,8 @@ final class Supervisor {
             sidecar.networkIsMade(network, descriptors: descriptors)
         case .dials:
             if let socket = descriptors.first { sidecar.dialsCanBeHeld(by: socket) }
+        case .packets:
+            if let socket = descriptors.first { sidecar.packetsCanBeHeld(by: socket) }
         case .initial(let process):
             initial = process
             if let status = strangers.removeValue(forKey: process) { initialEnded(status) }
@@ -255,6 +257,7 @@ final class Supervisor {
         case .keep(let name): sidecar.keep(name, descriptors)
         case .release(let name): sidecar.release(name)
         case .goOn(let dial): sidecar.goOn(dial)
+        case .verdict(let packet, let passes): sidecar.judge(packet, passes: passes)
         case .left: left()
         case .openPort(let line): if plan.configuration.isGateway { ports.open(line, for: sidecar) }
         case .keepPorts(let lines): ports.keep(lines)

@@ -123,6 +123,7 @@ struct Deployment {
         if scope == .domain, let domain = hosts[.domain] {
             try ExclusiveHome.settle(&workload.wish, former: old, domain)
         }
+        workload.wish.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
         let change = WishChange(from: old, to: workload, trustDomain: trustDomain)
         let isOrphan = scope == .domain && orphans.contains(workload.wish.workload)
         var step = Step(

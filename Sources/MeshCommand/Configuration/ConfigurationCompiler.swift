@@ -218,6 +218,11 @@ package struct ConfigurationCompiler {
     ) throws(ConfigurationProblem) {
         switch (key.form, item.content) {
         case (.ports, .mapping(let pairs)):
+            if let range = try portRange(pairs) {
+                return try item.checked { () throws(ConfigurationError) in
+                    try key.read(range, names, &configuration)
+                }
+            }
             let (port, target) = try servicePort(pairs, line: item.line)
             configuration.serves.append(port)
             if let target, target != port.port { configuration.targets[port] = target }

@@ -33,6 +33,18 @@ extension ConfigurationCompiler {
         return (ServicePort(parsed.port, flowProtocol), target)
     }
 
+    /// `{port: 50000-50100, protocol: udp}`, as a text; nil for one port.
+    static func portRange(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem)
+        -> String?
+    {
+        let values = try uniqueKeys(pairs, known: ["port", "to", "protocol"], what: "an entry of serves")
+        guard values["to"] == nil, let port = values["port"] else { return nil }
+        let range = try text(port, "port")
+        guard range.split(separator: "-").count == 2 else { return nil }
+        guard let named = values["protocol"] else { return range }
+        return range + "/" + (try text(named, "protocol"))
+    }
+
     /// `{channels: orders.*, to: billing}`, as a text.
     static func channels(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], _ key: ConfigurationKey, line: Int

@@ -31,8 +31,9 @@ struct Launch {
         let arguments = CStrings(
             [program, "--config", files.configuration(name), "--keep-changes"] + logged)
         let number = "\(MeshPaths.instanceNumberName)=\(instanceNumber(of: name))"
+        let range = wish.hasPrivateAddresses ? [] : ["\(LaunchRanges.variable)=\(LaunchRanges.earlier)"]
         let variables = CStrings(
-            Launch.merged([environment, wish.surroundings, wish.environment, [number]]))
+            Launch.merged([range, environment, wish.surroundings, wish.environment, [number]]))
         defer {
             arguments.free()
             variables.free()

@@ -96,6 +96,7 @@ extension Driver {
         if !changed.isEmpty {
             feed(.configuration(new))
             channels.adapt()
+            tellOfHiddenEgress()
             if new.records == .required { records.begin() }
             exportSpans()
             do {

@@ -21,9 +21,10 @@ struct ClientWays {
 
     /// Whether the workload can see a client by the address that it has.
     func isSeenAsItself(_ client: Endpoint) -> Bool {
-        // Of 198.18.0.0/15, nothing comes from outside that the workload wouldn't take for the mesh.
+        // The workload would take an address of the mesh's ranges for a peer's.
         isVeth && client.address.isIPv4 && !client.address.isOfHostAlone
-            && (client.address.v4 ?? 0) & ReservedAddress.networkMask != ReservedAddress.network
+            && ![MeshRange.original, MeshRange(containing: own?.v4 ?? 0)].contains(
+                MeshRange(containing: client.address.v4 ?? 0))
     }
 
     /// Nil where there is no such way for this client.

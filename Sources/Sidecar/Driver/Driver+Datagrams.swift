@@ -17,6 +17,7 @@ extension Driver: DatagramOwner {
             return
         }
         let listener = DatagramListener(endpoint, owner: self)
+        for association in callerPorts.associations(from: endpoint) { association.narrow() }
         try listener.open(sockets, on: loop)
         datagramListeners[endpoint] = listener
     }
@@ -93,9 +94,11 @@ extension Driver: DatagramOwner {
             return feed(.deliveryFailed(id, .limit))
         }
         let association = InboundAssociation(
-            id, routes: routes, loop: loop, sockets: sockets, owner: self)
+            id, routes: routes, loop: loop, sockets: sockets, callerPorts: callerPorts, owner: self)
         do {
-            guard try association.open() else { return feed(.deliveryFailed(id, .unreachable)) }
+            guard try openAsFrames(association, routes) || association.open() else {
+                return feed(.deliveryFailed(id, .unreachable))
+            }
         } catch {
             logger.warning("\(error)")
             return feed(.deliveryFailed(id, .unreachable))
@@ -106,6 +109,31 @@ extension Driver: DatagramOwner {
         feed(.delivered(id))
         association.join(link, stream)
         link.attach(stream, permit: permit, end: association)
+    }
+
+    /// On `slirp` a socket in W can't have the address by which the program dials the caller, nor a port that the program has
+    /// itself. Where that matters the datagrams go through the TAP, unless the program listens on 127.0.0.1 alone.
+    private func openAsFrames(_ association: InboundAssociation, _ routes: WorkloadRoutes) -> Bool {
+        guard network?.datapath == .slirp, let stack, let caller = routes.caller,
+            let destination = routes.first.first?.destination,
+            core.isCallee(at: caller.address)
+                || takesDatagram(from: caller, to: Endpoint(destination.address, caller.port)),
+            !callerPorts.isTaken(from: caller, to: destination), takesDatagram(from: caller, to: destination)
+        else { return false }
+        association.open(from: caller, to: destination) { [weak stack] data, port in
+            stack?.wake()
+            stack?.send(data, from: caller, to: Endpoint(destination.address, port))
+        }
+        return true
+    }
+
+    private func takesDatagram(from source: Endpoint, to destination: Endpoint) -> Bool {
+        guard let socket = try? diagnosisSocket() else { return false }
+        var datagram = mesh_connection(
+            source: source.address.v4 ?? 0, destination: destination.address.v4 ?? 0,
+            source_port: source.port,
+            destination_port: destination.port)
+        return mesh_takes_datagram(socket, &datagram) != 0
     }
 
     // MARK: The end

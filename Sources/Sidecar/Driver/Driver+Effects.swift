@@ -95,9 +95,9 @@ extension Driver {
     private func listen(_ address: IPAddress, _ port: ServicePort) {
         guard !isGateway else { return }
         // Its files can be read, and other replicas heard, before the workload has a network.
-        if Endpoint(address, port.port) == SidecarCore.stateEndpoint { startState() }
+        if Endpoint(address, port.port) == range.state { startState() }
         guard let network else { return earlyListeners.append((address, port)) }
-        if Endpoint(address, port.port) == SidecarCore.stateEndpoint { return listenForState() }
+        if Endpoint(address, port.port) == range.state { return listenForState() }
         if network.datapath == .slirp { return listenInStack(address, port) }
         do {
             switch port.protocol {

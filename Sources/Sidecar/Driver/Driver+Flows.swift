@@ -164,15 +164,20 @@ extension Driver: FlowOwner {
     func findPorts() {
         guard workloadProcess != nil, core.configuration.servesWhatListens else { return }
         do throws(SystemError) {
-            feed(
-                .listens(
-                    try listeners(hasDatagrams: core.configuration.serves.contains(.any)).compactMap {
-                        listener in
-                        FlowProtocol(rawValue: listener.protocol).map {
-                            ProgramListener(
-                                ServicePort(listener.port, $0), isLocal: listener.is_loopback != 0)
-                        }
-                    }))
+            let (own, twin) = (core.ownAddress, core.ownAddress.flatMap { core.ipv6Twin(of: $0) })
+            let found = try listeners(hasDatagrams: core.configuration.findsDatagramPorts).compactMap {
+                (listener: mesh_listener) -> ProgramListener? in
+                let isLocal = listener.is_loopback != 0
+                // UDP sockets at other addresses are this sidecar's own, for deliveries.
+                guard let kind = FlowProtocol(rawValue: listener.protocol),
+                    kind == .tcp || isLocal || listener.place.isReached(own: own, twin: twin),
+                    !isLocal || listener.is_connected == 0
+                else { return nil }
+                return ProgramListener(
+                    ServicePort(listener.port, kind), isLocal: isLocal,
+                    isConnected: listener.is_connected != 0)
+            }
+            feed(.listens(found))
         } catch {
             logger.error("where the program listens can't be seen, name its ports in serves: \(error)")
         }
@@ -180,20 +185,27 @@ extension Driver: FlowOwner {
 
     /// By the kernel's own word, for which it looks at those who listen alone: /proc/net/tcp has it walk through its table of
     /// all connections, which takes milliseconds on a large host.
-    private func listeners(hasDatagrams: Bool) throws(SystemError) -> ArraySlice<mesh_listener> {
-        let socket: Int32
-        if let diagnosis { socket = diagnosis } else { socket = try sockets.take(.diagnosis) }
-        diagnosis = socket
+    private func listeners(hasDatagrams: Bool) throws(SystemError) -> [mesh_listener] {
+        let socket = try diagnosisSocket()
         var found = [mesh_listener](repeating: mesh_listener(), count: Limits.listenersMaximum)
         let count = mesh_listeners(socket, hasDatagrams ? 1 : 0, &found, Int32(found.count))
         guard count >= 0 else { throw SystemError("sock_diag") }
-        return found[..<Int(count)]
+        return found[..<Int(count)].filter {
+            !names.loopbackEndpoints.contains($0.endpoint)
+                && !($0.protocol == FlowProtocol.tcp.rawValue && ownPorts.listens(at: $0.endpoint))
+        }
+    }
+
+    func diagnosisSocket() throws(SystemError) -> Int32 {
+        if let diagnosis { return diagnosis }
+        let socket = try sockets.take(.diagnosis)
+        diagnosis = socket
+        return socket
     }
 
     /// Of the workload, by TCP.
     func connections() -> [mesh_connection] {
-        guard let socket = try? (diagnosis ?? sockets.take(.diagnosis)) else { return [] }
-        diagnosis = socket
+        guard let socket = try? diagnosisSocket() else { return [] }
         var found = [mesh_connection](repeating: mesh_connection(), count: 4_096)
         let count = Int(mesh_connections(socket, &found, Int32(found.count)))
         return Array(found.prefix(max(0, count)))
@@ -202,17 +214,18 @@ extension Driver: FlowOwner {
     /// By the kernel's table alone, since a connection would be the program's first, or take another's place. What can't be
     /// seen is taken for open: the next caller finds out.
     func probe(_ port: ServicePort) {
-        guard port.protocol == .tcp else { return feed(.probed(port, isUp: true)) }
+        feed(.probed(port, isUp: port.protocol != .tcp || isListening(for: port) != false))
+    }
+
+    /// Whether a delivery to this TCP port would find the program; nil where that can't be seen.
+    func isListening(for port: ServicePort) -> Bool? {
         guard let listening = try? listeners(hasDatagrams: false), listening.count < Limits.listenersMaximum
-        else {
-            return feed(.probed(port, isUp: true))
-        }
+        else { return nil }
         let place = core.place(of: port)
         let twin = place.address.flatMap { core.ipv6Twin(of: $0) }
-        let isUp = listening.contains {
+        return listening.contains {
             $0.port == place.port && $0.place.isReached(own: place.address, twin: twin)
         }
-        feed(.probed(port, isUp: isUp))
     }
 
     // MARK: The end
@@ -258,8 +271,10 @@ extension Driver: FlowOwner {
 }
 
 extension mesh_listener {
-    fileprivate var place: ListeningPlace {
+    fileprivate var place: ListeningPlace { ListeningPlace(endpoint.address, isIPv6Only: is_ipv6_only != 0) }
+
+    fileprivate var endpoint: Endpoint {
         let bytes = withUnsafeBytes(of: address) { Array($0.prefix(Int(address_size))) }
-        return ListeningPlace(IPAddress(bytes) ?? IPAddress(v4: 0), isIPv6Only: is_ipv6_only != 0)
+        return Endpoint(IPAddress(bytes) ?? IPAddress(v4: 0), port)
     }
 }

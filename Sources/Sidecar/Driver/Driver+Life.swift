@@ -70,7 +70,7 @@ extension Driver {
         case .message(.dials, _): holdsDials = true
         case .message(.leave, _): leave()
         case .message(.port(let line, let failure), let socket): portCame(line, socket, failure: failure)
-        case .message(.unknown, _): break
+        case .message(.packets, _), .message(.unknown, _): break
         case .message(.workload(let process), _):
             workloadProcess = process
             startPatience = .now() + .nanoseconds(Int64(Limits.startPatience.nanoseconds))
@@ -84,6 +84,7 @@ extension Driver {
         case .seesRefusedDials: feed(.seesRefusedDials)
         case .dialsRefused(let dials): refused(dials)
         case .dialsHeld(let dials): held(dials)
+        case .packetsHeld(let packets): judge(packets)
         case .failed(let why): fail(why)
         }
     }
@@ -92,10 +93,15 @@ extension Driver {
         self.network = network
         self.tap = tap
         do {
-            if network.datapath == .veth { try names.open(meshListeners) }
-            try names.openForImage(core.configuration, sockets: sockets)
+            for case let range? in [range, core.ranges.alias] where network.datapath == .veth {
+                try names.open(meshListeners, at: range.nameService)
+            }
         } catch {
             return fail("the name service can't be opened: \(error)")
+        }
+        // A program that runs already may have taken such an address.
+        do { try names.openLoopback(core.configuration, sockets: sockets) } catch {
+            logger.warning("\(error)")
         }
         openEarlyListeners()
         if let earlyDoorRules { openDoor(earlyDoorRules) }
@@ -113,6 +119,7 @@ extension Driver {
         stage = .ready
         idleMemory.worked()
         startStack()
+        startDiscovery()
         // `mesh forward` asks as soon as it hears of it, and a program shouldn't wait for this.
         if isGateway { openAdmin() }
         tellLauncher(.ready)

@@ -28,7 +28,7 @@ extension Driver: StackClientDelegate {
         stack.start()
         self.stack = stack
         if isSlirp {
-            stack.serve(NameService.endpoint)
+            stack.serve(range.nameService)
             feed(.seesRefusedDials)
         }
         for listener in stackListeners where listener.flowProtocol == .tcp { stack.serve(listener.endpoint) }
@@ -42,6 +42,15 @@ extension Driver: StackClientDelegate {
         if !stack.allow(endpoint, until: until) {
             logger.warning("egress to \(endpoint) can't be allowed")
         }
+    }
+
+    /// A reload may add a line that leads into the workload's own range, which only a new start can leave.
+    func tellOfHiddenEgress() {
+        var choice = RangeChoice(core.configuration)
+        choice.kept = range
+        guard choice.ranges.own != range else { return }
+        logger.warning(
+            "egress names addresses in \(range), which is the mesh to this workload: start it anew")
     }
 
     func revokeEgress(_ endpoint: Endpoint) {
@@ -65,7 +74,7 @@ extension Driver: StackClientDelegate {
         _ stack: StackClient, asks id: StackQuestionID, from source: Endpoint, to destination: Endpoint
     ) {
         let listener = StackListener(destination, .tcp)
-        if destination == NameService.endpoint || stackListeners.contains(listener) {
+        if destination == range.nameService || stackListeners.contains(listener) {
             return stack.answer(id, .open)
         }
         let dial = RefusedDial(source: source, destination: destination, .tcp)
@@ -81,8 +90,8 @@ extension Driver: StackClientDelegate {
         _ stack: StackClient, opened flow: CInt, for id: StackQuestionID, from source: Endpoint,
         to destination: Endpoint
     ) {
-        if destination == NameService.endpoint { return names.serve(flow) }
-        if destination == SidecarCore.stateEndpoint {
+        if destination == range.nameService { return names.serve(flow) }
+        if destination == range.state {
             if let state { state.adopt(flow, from: source.description) } else { close(flow) }
             return
         }
@@ -97,13 +106,15 @@ extension Driver: StackClientDelegate {
     package func stack(
         _ stack: StackClient, received datagram: [UInt8], from source: Endpoint, to destination: Endpoint
     ) {
-        if destination == NameService.endpoint {
+        if destination == range.nameService {
             return names.received(
                 datagram, .frames { [weak stack] in stack?.send($0, from: destination, to: source) })
         }
-        if let listener = stackDatagrams[destination] {
-            return listener.received(ByteBuffer(bytes: datagram), from: source)
+        let listener = stackDatagrams[destination]
+        if let association = callerPorts.framed(from: destination, to: source, orAnyPort: listener == nil) {
+            return association.answer(ByteBuffer(bytes: datagram), fromPort: source.port)
         }
+        if let listener { return listener.received(ByteBuffer(bytes: datagram), from: source) }
         let dial = RefusedDial(source: source, destination: destination, .udp)
         hold(dial) { [unowned self, weak stack] in
             if let listener = stackDatagrams[destination] {
@@ -180,7 +191,8 @@ extension Driver: StackClientDelegate {
             let destination = IPv4Address(number: connection.destination)
             // On `veth` the mesh's own go another way.
             let isCarried =
-                !StackNetwork.contains(destination) || isSlirp && StackNetwork.isDialled(destination)
+                range.contains(destination)
+                ? isSlirp && range.isDialled(destination) : core.ranges.alias?.contains(destination) != true
             guard isCarried, connection.source == core.ownAddress?.v4,
                 connection.source != connection.destination
             else { return nil }

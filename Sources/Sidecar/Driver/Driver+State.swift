@@ -51,7 +51,7 @@ extension Driver {
             outbox: channels.outbox)
         do {
             state = try StateService(
-                settings, logger: logger, eventLoop: loop
+                settings, address: range.state, logger: logger, eventLoop: loop
             ) { [unowned self] in handle($0) }
             isStateAwaited = true
             // A long log is read while the workload begins, whose first command waits.
@@ -105,10 +105,10 @@ extension Driver {
     func listenForState() {
         guard let network, let state, core.configuration.consistency != .witness else { return }
         if network.datapath == .slirp {
-            return listenInStack(SidecarCore.stateEndpoint.address, SidecarCore.statePort)
+            return listenInStack(range.state.address, SidecarCore.statePort)
         }
         do {
-            let socket = try meshListeners.open(SidecarCore.stateEndpoint)
+            let socket = try meshListeners.open(range.state)
             state.listen(socket)
         } catch {
             logger.error("no listener for the state: \(error)")

@@ -62,6 +62,10 @@ final class Driver {
     /// The kernel holds them in M.
     var holdsDials = false
     var datagramListeners: [Endpoint: DatagramListener] = [:]
+    lazy var callerPorts = CallerPorts { [unowned self] in datagramListeners[$0] != nil }
+    lazy var ownPorts = OwnPorts(sockets: sockets, events: socketEvents)
+    /// Nil without `lan: discover`.
+    var discovery: DiscoveryRelay?
     /// Those flows that are UDP associations.
     var associations: Set<FlowHandle> = []
     var isSweepScheduled = false
@@ -199,6 +203,7 @@ final class Driver {
             addresses: launch.incarnation > 1
                 ? InstanceFile.read(folder + "/" + MeshPaths.addressesName) : nil,
             gate: DecisionGate(clock: { Now.current().monotonic }), now: startedAt)
+        core.ranges = LaunchRanges(file: InstanceFile.read(folder + "/" + LaunchRanges.fileName))
         core.searchDomains = SearchDomains.read(
             InstanceFile.read(folder + "/resolv.conf") ?? [],
             host: InstanceFile.read("/proc/sys/kernel/hostname") ?? [])
@@ -217,6 +222,7 @@ final class Driver {
             })
     }
 
+    var range: MeshRange { core.ranges.own }
     var instanceFolder: String { paths.instanceFolder(launch.instance) }
 
     func nextFlow() -> FlowHandle {

@@ -24,11 +24,16 @@ final class InboundAssociation: ChannelInboundHandler, Association {
     private var restOfRoutes: (() -> [WorkloadRoute])?
     private let loop: any EventLoop
     private let sockets: NamespaceThread
+    private unowned let callerPorts: CallerPorts
     private unowned let owner: any DatagramOwner
 
     private var context: ChannelHandlerContext?
     /// The port that was asked.
-    private var destination: Endpoint?
+    private(set) var destination: Endpoint?
+    /// Under which it stands in `callerPorts`.
+    private var source: Endpoint?
+    /// Writes a datagram for a port of the workload into its TAP; nil where there is a socket.
+    private var frames: (([UInt8], UInt16) -> Void)?
     private var descriptor: Int32 = -1
     /// Other ports of the workload that have answered.
     private var others: [UInt16: SocketAddress] = [:]
@@ -45,13 +50,14 @@ final class InboundAssociation: ChannelInboundHandler, Association {
 
     init(
         _ handle: FlowHandle, routes: WorkloadRoutes, loop: any EventLoop,
-        sockets: NamespaceThread, owner: any DatagramOwner
+        sockets: NamespaceThread, callerPorts: CallerPorts, owner: any DatagramOwner
     ) {
         self.handle = handle
         self.routes = routes.first[...]
         restOfRoutes = routes.rest
         self.loop = loop
         self.sockets = sockets
+        self.callerPorts = callerPorts
         self.owner = owner
     }
 
@@ -61,12 +67,19 @@ final class InboundAssociation: ChannelInboundHandler, Association {
             routes = rest()[...]
             restOfRoutes = nil
         }
+        releasePort()
         guard let route = routes.popFirst() else { return false }
         var kind = route.kind
         kind.use = .datagrams
         let socket = try sockets.take(kind)
-        var code = RawSocket.bind(socket, to: route.source)
-        if code != 0 { code = RawSocket.bind(socket, to: Endpoint(route.source.address, 0)) }
+        let shares = kind.place == .mesh && !callerPorts.isTaken(from: route.source, to: route.destination)
+        if shares { SocketOption.set(socket, SOL_SOCKET, SO_REUSEADDR) }
+        let hasOwnPort = RawSocket.bind(socket, to: route.source) == 0
+        var code: Int32 = 0
+        if !hasOwnPort {
+            SocketOption.set(socket, SOL_SOCKET, SO_REUSEADDR, false)
+            code = RawSocket.bind(socket, to: Endpoint(route.source.address, 0))
+        }
         if code == 0 { code = InboundAssociation.reportRefusals(socket, isIPv6: kind.isIPv6) }
         guard code == 0 else {
             close(socket)
@@ -75,19 +88,38 @@ final class InboundAssociation: ChannelInboundHandler, Association {
         destination = route.destination
         target = route.destination.socketAddress
         descriptor = socket
+        if shares, hasOwnPort {
+            source = route.source
+            if callerPorts.add(self, from: route.source) { narrow() }
+        }
         DatagramListener.serve(socket, self, on: loop)
         return true
     }
 
+    /// In place of a socket.
+    func open(from source: Endpoint, to destination: Endpoint, frames: @escaping ([UInt8], UInt16) -> Void) {
+        (self.source, self.destination, self.frames) = (source, destination, frames)
+        target = destination.socketAddress
+        callerPorts.add(self, from: source)
+    }
+
+    /// Another socket has the same port from now on, and gets all but the answers of the port that was asked.
+    func narrow() {
+        if let destination { _ = RawSocket.connect(descriptor, to: destination) }
+    }
+
+    private func releasePort() {
+        if let source { callerPorts.remove(self, from: source) }
+        source = nil
+    }
+
     /// The kernel tells of refused datagrams on a socket that isn't connected only where it is asked to.
     private static func reportRefusals(_ socket: Int32, isIPv6: Bool) -> Int32 {
-        var isOn: Int32 = 1
         let (level, option) =
             isIPv6
             ? (Int32(IPPROTO_IPV6), SocketOption.ipv6ReceiveErrors)
             : (Int32(IPPROTO_IP), SocketOption.receiveErrors)
-        let code = setsockopt(socket, level, option, &isOn, socklen_t(MemoryLayout<Int32>.size))
-        return code == 0 ? 0 : errno
+        return SocketOption.set(socket, level, option)
     }
 
     func join(_ link: any StreamLink, _ stream: StreamID) {
@@ -110,16 +142,19 @@ final class InboundAssociation: ChannelInboundHandler, Association {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        guard !isOver else { return }
         let datagram = unwrapInboundIn(data)
-        guard let port = Endpoint(datagram.remoteAddress)?.port else { return }
-        if port != destination?.port, others[port] == nil {
+        if let port = Endpoint(datagram.remoteAddress)?.port { answer(datagram.data, fromPort: port) }
+    }
+
+    func answer(_ bytes: ByteBuffer, fromPort port: UInt16) {
+        guard !isOver, let destination else { return }
+        if port != destination.port, others[port] == nil {
             guard others.count < Limits.answeringPortsMaximum else { return }
-            others[port] = datagram.remoteAddress
+            others[port] = Endpoint(destination.address, port).socketAddress
         }
         lastUse = Now.current().monotonic
         unanswered = nil
-        link?.writeDatagram(datagram.data, on: stream, port: others.isEmpty ? nil : port)
+        link?.writeDatagram(bytes, on: stream, port: others.isEmpty ? nil : port)
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
@@ -151,7 +186,9 @@ final class InboundAssociation: ChannelInboundHandler, Association {
     func receiveDatagram(_ bytes: ByteBuffer) {
         guard !isOver else { return }
         lastUse = Now.current().monotonic
-        if context == nil {
+        if let frames {
+            if let port = target?.port { frames(Array(bytes.readableBytesView), UInt16(port)) }
+        } else if context == nil {
             if held.count < Limits.waitingDatagramsMaximum { held.append(bytes) }
         } else {
             write(bytes)
@@ -186,6 +223,7 @@ final class InboundAssociation: ChannelInboundHandler, Association {
 
     func cut(_ reason: CloseReason) {
         isOver = true
+        releasePort()
         link = nil
         context?.close(promise: nil)
     }

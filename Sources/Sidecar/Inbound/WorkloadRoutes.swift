@@ -36,6 +36,9 @@ struct WorkloadRoutes {
     /// nearly every program takes one of those.
     var rest: () -> [WorkloadRoute] = { [] }
 
+    /// The address by which the workload dials the caller, with the caller's port; nil for a client from outside.
+    var caller: Endpoint?
+
     init(_ first: [WorkloadRoute]) { self.first = first }
 
     /// - Parameters:
@@ -56,6 +59,7 @@ struct WorkloadRoutes {
             isVeth
             ? .own(own, from: source, to: port) : .local(own, from: localSource, to: port)
         first = [usual, loopback]
+        caller = source
         rest = {
             guard let own = ipv6(own), let from = ipv6(source.address),
                 let localFrom = ipv6(localSource.address)
@@ -70,5 +74,5 @@ struct WorkloadRoutes {
 
 extension IPAddress {
     /// ::1
-    fileprivate static let loopbackV6 = IPAddress(high: 0, low: 1)
+    static let loopbackV6 = IPAddress(high: 0, low: 1)
 }

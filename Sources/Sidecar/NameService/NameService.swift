@@ -1,5 +1,5 @@
-// The workload's name server, 198.18.0.53 port 53, over UDP and TCP. Programs of images that were written for docker ask
-// the one at 127.0.0.11.
+// The workload's name server, at port 53 of its range's 53rd address, over UDP and TCP. Programs of images that were written for
+// docker ask the one at 127.0.0.11, and configs of the host name its own resolver, such as 127.0.0.53.
 
 import Glibc
 import NIOCore
@@ -18,6 +18,8 @@ final class NameService {
     private var lastQuery: UInt64 = 0
     private var pairs = PairedQuestions()
     private var channels: [any Channel] = []
+    /// Where it listens among the program's own sockets.
+    private(set) var loopbackEndpoints: Set<Endpoint> = []
     private(set) var connectionCount = 0
     /// Questions that were dropped at the limit.
     private(set) var refusedCount: UInt64 = 0
@@ -43,9 +45,9 @@ final class NameService {
         }
     }
 
-    static let endpoint = Endpoint(IPAddress(v4: ReservedAddress.nameService), 53)
+    private static let port: UInt16 = 53
     /// Docker's, which some images have in their own configs.
-    private static let dockerEndpoint = Endpoint(IPAddress(v4: 0x7F00_000B), 53)
+    private static let dockerAddress = IPAddress(v4: 0x7F00_000B)
 
     init(loop: any EventLoop, ask: @escaping Ask) {
         self.loop = loop
@@ -53,24 +55,38 @@ final class NameService {
     }
 
     /// Both sockets take questions when this returns.
-    func open(_ listeners: MeshListeners) throws(SystemError) {
+    func open(_ listeners: MeshListeners, at endpoint: Endpoint) throws(SystemError) {
         serve(
-            datagrams: try listeners.open(NameService.endpoint, .datagrams),
-            streams: try listeners.open(NameService.endpoint))
+            datagrams: try listeners.open(endpoint, .datagrams),
+            streams: try listeners.open(endpoint))
     }
 
     /// The same in the workload's own network, for a program that doesn't want that port itself.
-    func openForImage(_ configuration: WorkloadConfiguration, sockets: NamespaceThread) throws(SystemError) {
+    func openLoopback(_ configuration: WorkloadConfiguration, sockets: NamespaceThread) throws(SystemError) {
+        let isImage = !configuration.image.name.isEmpty
+        // A name server that doesn't name its port serves `any`.
         let isTaken =
-            configuration.serves.contains { $0.port == NameService.endpoint.port }
-            || configuration.publish.contains { $0.target == NameService.endpoint.port }
-        guard !configuration.image.name.isEmpty, !isTaken else { return }
-        let endpoint = NameService.dockerEndpoint
-        let datagrams = try NameService.bind(
-            SocketKind(place: .workload, use: .datagrams), endpoint, sockets)
-        let streams = try NameService.bind(.workloadTCP, endpoint, sockets)
-        guard listen(streams, 64) == 0 else { throw SystemError("listen(\(endpoint))") }
-        serve(datagrams: datagrams, streams: streams)
+            configuration.serves.contains {
+                configuration.programPort(of: $0).port == NameService.port || $0 == .any && !isImage
+            }
+            || configuration.serves.contains { $0.port == NameService.port }
+            || configuration.publish.contains { $0.target == NameService.port }
+            || configuration.accepts.contains { $0.ports.contains(NameService.port) }
+        guard !isTaken else { return }
+        let addresses =
+            isImage
+            ? [NameService.dockerAddress]
+            : WorkloadResolver.servers(in: InstanceFile.read("/etc/resolv.conf") ?? []).filter(\.isLoopback)
+        for address in addresses {
+            let endpoint = Endpoint(address, NameService.port)
+            var kind = SocketKind(place: .workload, use: .datagrams, isIPv6: address.isV6)
+            let datagrams = try NameService.bind(kind, endpoint, sockets)
+            kind.use = .streams
+            let streams = try NameService.bind(kind, endpoint, sockets)
+            guard listen(streams, 64) == 0 else { throw SystemError("listen(\(endpoint))") }
+            serve(datagrams: datagrams, streams: streams)
+            loopbackEndpoints.insert(endpoint)
+        }
     }
 
     private func serve(datagrams: Int32, streams: Int32) {

@@ -6,14 +6,20 @@ import SidecarProtocol
 enum HeldDialReader {
     private static let batch = 64
 
-    /// What has come. One that can't be read has a number all the same, by which it is let go.
-    static func next(_ descriptor: Int32) -> [(number: UInt32, dial: RefusedDial?)] {
-        var dials: [(UInt32, RefusedDial?)] = []
+    /// What has come, each with the number by which it is let go.
+    static func next(_ descriptor: Int32) -> [HeldPacket] {
+        var packets: [HeldPacket] = []
         var found = mesh_held_dial()
-        while dials.count < batch, mesh_next_held_dial(descriptor, &found) == 1 {
-            let packet = withUnsafeBytes(of: found.packet) { Array($0.prefix(Int(found.size))) }
-            dials.append((found.number, RefusedDial(sent: packet)))
+        while packets.count < batch, mesh_next_held_dial(descriptor, &found) == 1 {
+            let bytes = withUnsafeBytes(of: found.packet) { Array($0.prefix(Int(found.size))) }
+            packets.append(HeldPacket(number: found.number, bytes: bytes))
         }
-        return dials
+        return packets
     }
+}
+
+struct HeldPacket: Sendable {
+    let number: UInt32
+    /// Its beginning, from the IP header on.
+    let bytes: [UInt8]
 }

@@ -25,8 +25,9 @@ import Transport
 /// A kind of blank socket, and where it lives.
 struct SocketKind: Hashable, Sendable {
     enum Place: Hashable, Sendable { case mesh, workload }
-    /// TCP, UDP, or raw ICMP, of either family; or questions to the kernel about others' sockets.
-    enum Use: Hashable, Sendable { case streams, datagrams, errors, diagnosis }
+    /// TCP, UDP, or raw ICMP, of either family; or questions to the kernel about others' sockets. `marked` is TCP that the
+    /// rules of W tell from the program's, and `packets` a packet socket.
+    enum Use: Hashable, Sendable { case streams, datagrams, errors, diagnosis, marked, packets }
     var place: Place
     var use: Use
     var isIPv6 = false
@@ -49,20 +50,25 @@ enum NamespaceEvent: Sendable {
     case seesRefusedDials
     case dialsRefused([RefusedDial])
     /// Connections and datagrams of the workload that found no listener, and wait for `SidecarMessage.goOn`.
-    case dialsHeld([(number: UInt32, dial: RefusedDial?)])
+    case dialsHeld([HeldPacket])
+    /// Packets in W, which wait for `SidecarMessage.verdict`.
+    case packetsHeld([HeldPacket])
     case failed(String)
 }
 
 final class NamespaceThread: Sendable {
     private let launcher: Int32
+    private let range: MeshRange
     private let stock = SocketStock()
     private let report: @Sendable (NamespaceEvent) -> Void
 
     /// - Parameters:
     ///   - launcher: the SEQPACKET socket.
     ///   - report: called on the new thread.
-    init(launcher: Int32, report: @escaping @Sendable (NamespaceEvent) -> Void) {
+    init(launcher: Int32, range: MeshRange = .original, report: @escaping @Sendable (NamespaceEvent) -> Void)
+    {
         self.launcher = launcher
+        self.range = range
         self.report = report
     }
 
@@ -86,6 +92,7 @@ final class NamespaceThread: Sendable {
             pollfd(fd: -1, events: Int16(POLLIN), revents: 0),
             pollfd(fd: clock, events: Int16(POLLIN), revents: 0),
             pollfd(fd: -1, events: Int16(POLLIN), revents: 0),
+            pollfd(fd: -1, events: Int16(POLLIN), revents: 0),
         ]
         var place: SocketKind.Place?
         while true {
@@ -93,12 +100,15 @@ final class NamespaceThread: Sendable {
                 return report(.failed("\(SystemError("poll"))"))
             }
             if sources[2].revents != 0, stepped(clock) { report(.clockStepped) }
-            if sources[0].revents != 0, !receive(&place, dials: &sources[3].fd) {
+            if sources[0].revents != 0, !receive(&place, &sources) {
                 sources[0].fd = -1
                 sources[0].revents = 0
             }
             if sources[3].revents != 0, sources[3].fd >= 0 {
                 report(.dialsHeld(HeldDialReader.next(sources[3].fd)))
+            }
+            if sources[4].revents != 0, sources[4].fd >= 0 {
+                report(.packetsHeld(HeldDialReader.next(sources[4].fd)))
             }
             guard let place else { continue }
             sources[1].fd = stock.requests(place)
@@ -110,7 +120,7 @@ final class NamespaceThread: Sendable {
     /// The second thread.
     private func serve(_ place: SocketKind.Place, in namespace: Int32) {
         guard enter(place, namespace) else { return }
-        let refusals = RefusalReader()
+        let refusals = RefusalReader(range)
         if refusals.isOpen { report(.seesRefusedDials) }
         var sources = [
             pollfd(fd: stock.requests(place), events: Int16(POLLIN), revents: 0),
@@ -138,7 +148,7 @@ final class NamespaceThread: Sendable {
     }
 
     /// False when nothing more will come.
-    private func receive(_ place: inout SocketKind.Place?, dials: inout Int32) -> Bool {
+    private func receive(_ place: inout SocketKind.Place?, _ sources: inout [pollfd]) -> Bool {
         var descriptors = [Int32](repeating: -1, count: 4)
         var count = 0
         var sender: pid_t = 0
@@ -161,7 +171,8 @@ final class NamespaceThread: Sendable {
                 place = try adopt(Array(descriptors.prefix(count)), network)
                 tap = network.hasTAP ? descriptors[count - 1] : nil
             case .published, .kept, .port: tap = count == 1 ? descriptors[0] : nil
-            case .dials: dials = count == 1 ? descriptors[0] : -1
+            case .dials: sources[3].fd = count == 1 ? descriptors[0] : -1
+            case .packets: sources[4].fd = count == 1 ? descriptors[0] : -1
             default: for descriptor in descriptors.prefix(count) { close(descriptor) }
             }
             report(.message(message, tap: tap))
@@ -201,14 +212,14 @@ final class NamespaceThread: Sendable {
 /// Makes sockets in the namespace that its caller's thread is in.
 private enum SocketMaker {
     static func make(_ kind: SocketKind) throws(SystemError) -> Int32 {
-        if kind.use == .diagnosis {
-            let descriptor = mesh_diagnosis_socket()
-            guard descriptor >= 0 else { throw SystemError("socket(sock_diag)") }
+        if kind.use == .diagnosis || kind.use == .packets {
+            let descriptor = kind.use == .packets ? mesh_packet_socket() : mesh_diagnosis_socket()
+            guard descriptor >= 0 else { throw SystemError("socket(\(kind.use))") }
             return descriptor
         }
         let (type, number) =
             switch kind.use {
-            case .streams, .diagnosis: (SOCK_STREAM, 0)
+            case .streams, .marked, .diagnosis, .packets: (SOCK_STREAM, 0)
             case .datagrams: (SOCK_DGRAM, 0)
             case .errors: (SOCK_RAW, kind.isIPv6 ? IPPROTO_ICMPV6 : IPPROTO_ICMP)
             }
@@ -224,22 +235,22 @@ private enum SocketMaker {
     /// Accepted sockets inherit them from their listener.
     private static func prepare(_ descriptor: Int32, _ kind: SocketKind) {
         switch kind.use {
-        case .streams:
-            enable(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY)
+        case .streams, .marked:
+            if kind.use == .marked {
+                SocketOption.set(descriptor, Int32(IPPROTO_IP), SocketOption.transparent)
+            }
+            SocketOption.set(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY)
             // A delivery may come from a port whose last connection is in TIME_WAIT.
-            enable(descriptor, SOL_SOCKET, SO_REUSEADDR)
-            enable(descriptor, Int32(IPPROTO_IP), SocketOption.bindAddressNoPort)
+            SocketOption.set(descriptor, SOL_SOCKET, SO_REUSEADDR)
+            // Or from a port on which its caller listens, too, so that there is a listener for it here.
+            if kind.use == .streams { SocketOption.set(descriptor, SOL_SOCKET, SO_REUSEPORT) }
+            SocketOption.set(descriptor, Int32(IPPROTO_IP), SocketOption.bindAddressNoPort)
             // Urgent data would else be taken out of the stream, and never read.
-            enable(descriptor, SOL_SOCKET, SO_OOBINLINE)
-        case .datagrams, .errors, .diagnosis: break
+            SocketOption.set(descriptor, SOL_SOCKET, SO_OOBINLINE)
+        case .datagrams, .errors, .diagnosis, .packets: break
         }
         // An address that a local route makes ours isn't one of a device, and couldn't be bound else.
-        if kind.isIPv6 { enable(descriptor, Int32(IPPROTO_IPV6), SocketOption.ipv6FreeBind) }
-    }
-
-    private static func enable(_ descriptor: Int32, _ level: Int32, _ option: Int32) {
-        var one: Int32 = 1
-        setsockopt(descriptor, level, option, &one, socklen_t(MemoryLayout<Int32>.size))
+        if kind.isIPv6 { SocketOption.set(descriptor, Int32(IPPROTO_IPV6), SocketOption.ipv6FreeBind) }
     }
 }
 
@@ -251,6 +262,15 @@ enum SocketOption {
     static let ipv6ReceiveErrors: Int32 = 25
     /// MSG_ERRQUEUE
     static let errorQueue: Int32 = 0x2000
+    static let transparent: Int32 = 19
+
+    /// - Returns: 0, or an errno.
+    @discardableResult
+    static func set(_ descriptor: Int32, _ level: Int32, _ option: Int32, _ isOn: Bool = true) -> Int32 {
+        var value: Int32 = isOn ? 1 : 0
+        return setsockopt(descriptor, level, option, &value, socklen_t(MemoryLayout<Int32>.size)) == 0
+            ? 0 : errno
+    }
 }
 
 /// The blank sockets, shared by the thread that makes them and the event loop that takes them.
@@ -300,7 +320,7 @@ private final class SocketStock: @unchecked Sendable {
         defer { lock.unlock() }
         failures[kind] = nil
         if levels[kind] == nil {
-            levels[kind] = kind.use == .errors || kind.use == .diagnosis ? 1 : Limits.blankSocketsMaximum / 4
+            levels[kind] = kind.use == .streams || kind.use == .datagrams ? Limits.blankSocketsMaximum / 4 : 1
         }
         let deadline = MonotonicTime.Span.seconds(2)
         var isWaiting = false

@@ -8,7 +8,9 @@ import SidecarProtocol
 /// Hears the kernel's refusals in the network namespace of the thread that makes it. Without packet sockets
 /// it hears nothing.
 struct RefusalReader {
-    let socket = mesh_refused_dials()
+    let socket: Int32
+
+    init(_ range: MeshRange) { socket = mesh_refused_dials(range.first) }
 
     var isOpen: Bool { socket >= 0 }
 

@@ -41,6 +41,8 @@ final class DatagramListener: ChannelInboundHandler {
     func open(_ sockets: NamespaceThread, on loop: any EventLoop) throws(SystemError) {
         let kind = SocketKind(place: .mesh, use: .datagrams, isIPv6: endpoint.address.isV6)
         let socket = try sockets.take(kind)
+        // The peer may send from this very port (`CallerPorts`).
+        SocketOption.set(socket, SOL_SOCKET, SO_REUSEADDR)
         let code = RawSocket.bind(socket, to: endpoint)
         guard code == 0 else {
             Glibc.close(socket)

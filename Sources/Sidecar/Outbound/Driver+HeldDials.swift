@@ -1,8 +1,10 @@
 // Connections and datagrams of the workload that find no listener, while their callee is asked.
 
+import Logging
 import NIOCore
 import Primitives
 import SidecarProtocol
+import Transport
 
 extension Driver {
     /// - Parameter release: called once, when there is a listener or the callee has none. Whoever holds it looks by itself.
@@ -17,13 +19,43 @@ extension Driver {
     func releaseDial(_ id: HeldDialID) { heldDials.removeValue(forKey: id)?() }
 
     /// On `veth` the kernel holds them, where it can.
-    func held(_ dials: [(number: UInt32, dial: RefusedDial?)]) {
-        for (number, dial) in dials {
-            guard let dial else {
-                tellLauncher(.goOn(number))
+    func held(_ dials: [HeldPacket]) {
+        for packet in dials {
+            guard let dial = RefusedDial(sent: packet.bytes) else {
+                tellLauncher(.goOn(packet.number))
                 continue
             }
-            hold(dial) { [unowned self] in tellLauncher(.goOn(number)) }
+            hold(dial) { [unowned self] in tellLauncher(.goOn(packet.number)) }
+        }
+    }
+
+    /// The kernel holds these in W, on both datapaths: pings, multicast, and calls to the own address.
+    func judge(_ packets: [HeldPacket]) {
+        for packet in packets {
+            var passes = true
+            if let sent = SentPacket(packet.bytes), sent.isICMP {
+                passes = core.passesPing(to: sent.destination)
+                feed(.pinged(sent.destination))
+            } else if let dial = RefusedDial(sent: packet.bytes) {
+                if dial.flowProtocol == .udp {
+                    feed(.dialRefused(dial))
+                } else {
+                    callsItself(dial.destination)
+                }
+            }
+            tellLauncher(.verdict(packet.number, passes: passes))
+        }
+    }
+
+    /// The program reaches a port that it serves as its peers do: also on 127.0.0.1, or where `serves` leads.
+    private func callsItself(_ dialled: Endpoint) {
+        let port = ServicePort(dialled.port, .tcp)
+        findPorts()
+        let isPublished = core.configuration.publish.contains { $0.callee == nil && $0.target == port.port }
+        guard stage == .ready, core.serves.contains(port) || isPublished, isListening(for: port) == true
+        else { return }
+        do { try ownPorts.expect(at: dialled, leadingTo: core.place(of: port).port) } catch {
+            logger.warning("the program can't reach itself at \(dialled): \(error)")
         }
     }
 

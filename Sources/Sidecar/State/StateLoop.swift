@@ -104,7 +104,11 @@ final class StateLoop: @unchecked Sendable {
     /// Wanted though the kernel reports them anyway: nothing wanted would take a connection out of the epoll.
     private static let alwaysReported = UInt32(MESH_READY_ERR | MESH_READY_HUP)
 
-    init() throws(SystemError) {
+    /// The address that clients have dialled.
+    private let local: String
+
+    init(local: String) throws(SystemError) {
+        self.local = local
         var ends: [Int32] = [-1, -1]
         epoll = mesh_epoll_create()
         guard epoll >= 0 else { throw SystemError("epoll_create1") }
@@ -149,7 +153,6 @@ final class StateLoop: @unchecked Sendable {
 
     /// Serves a connected, non-blocking socket, which belongs to the loop from here on.
     func adopt(_ socket: Int32, from address: String) {
-        let local = SidecarCore.stateEndpoint.description
         guard let client = owner?.accepted(from: address, to: local) else {
             _ = "-ERR max number of clients reached\r\n".withCString {
                 send(socket, $0, strlen($0), Int32(MSG_NOSIGNAL))

@@ -59,9 +59,10 @@ final class StateService {
     private final class KeeperBox: @unchecked Sendable { var keeper: (any StateKeeping)? }
 
     init(
-        _ settings: Settings, logger: Logger, eventLoop: any EventLoop, handler: @escaping (Event) -> Void
+        _ settings: Settings, address: Endpoint, logger: Logger, eventLoop: any EventLoop,
+        handler: @escaping (Event) -> Void
     ) throws(SystemError) {
-        loop = try StateLoop()
+        loop = try StateLoop(local: address.description)
         (self.eventLoop, self.handler) = (eventLoop, handler)
         pulse = settings.founding == nil ? nil : StatePulse()
         var settings = settings

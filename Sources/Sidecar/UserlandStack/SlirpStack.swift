@@ -35,16 +35,16 @@ final class SlirpStack {
     }
 
     /// Nil where libslirp refuses its settings, which would be a programmer's error.
-    init?(poll: PollMirror, delegate: any SlirpDelegate) {
+    init?(range: MeshRange, poll: PollMirror, delegate: any SlirpDelegate) {
         let context = Unmanaged.passRetained(Context(poll: poll, delegate: delegate))
         var config = SlirpConfig()
         config.version = 4
         config.in_enabled = true
         config.in6_enabled = false
-        config.vnetwork = networkOrder(StackNetwork.network)
-        config.vnetmask = networkOrder(StackNetwork.mask)
-        config.vhost = networkOrder(StackNetwork.gateway)
-        config.vnameserver = networkOrder(StackNetwork.unusedNameServer)
+        config.vnetwork = networkOrder(IPv4Address(number: range.first))
+        config.vnetmask = networkOrder(IPv4Address(number: MeshRange.mask))
+        config.vhost = networkOrder(range.gateway)
+        config.vnameserver = networkOrder(range.unusedNameServer)
         config.if_mtu = StackNetwork.transmissionUnit
         config.if_mru = StackNetwork.transmissionUnit
         config.disable_host_loopback = true

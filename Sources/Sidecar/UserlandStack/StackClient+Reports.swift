@@ -47,7 +47,7 @@ extension StackClient {
                 self, received: data, from: Endpoint(tuple.source), to: Endpoint(tuple.destination))
         case .egress(let report):
             guard report.tuple.source.address == settings.own,
-                !StackNetwork.contains(report.tuple.destination.address)
+                !meshRange.contains(report.tuple.destination.address)
             else { return false }
             delegate?.stack(self, reports: report)
         }
@@ -82,7 +82,7 @@ extension StackClient {
 
     private func isVirtual(_ tuple: FourTuple) -> Bool {
         settings.datapath == .slirp && tuple.source.address == settings.own
-            && StackNetwork.isDialled(tuple.destination.address)
+            && meshRange.isDialled(tuple.destination.address)
     }
 
     /// Remembers a question. Some are never followed by a flow: the workload gave up, or the stack refused

@@ -38,9 +38,12 @@ package final class StackClient {
     }
 
     let settings: Settings
+    var meshRange: MeshRange { MeshRange(containing: settings.own.number) }
     let events: SocketEvents
     weak var delegate: (any StackClientDelegate)?
     private var hasStarted = false
+    /// Between the end of a process and the moment when the next one may start.
+    private var isPaused = false
     private var settled: (() -> Void)?
     var running: Running?
     /// Counts the processes, so that a question of an earlier one finds no answer.
@@ -102,6 +105,13 @@ package final class StackClient {
         events.watchOnce(settings.tap, for: Readable { [weak self] in self?.frameCame() })
     }
 
+    /// Starts the process without a frame of the workload, which is about to get one.
+    func wake() {
+        guard hasStarted, running == nil, !isPaused else { return }
+        events.unwatch(settings.tap)
+        startProcess()
+    }
+
     /// The process has something to say.
     func awaitReport() {
         guard let running else { return }
@@ -156,7 +166,7 @@ package final class StackClient {
     /// Connections to `endpoint` are opened without `asks`, until `withdraw`. Where there are too many
     /// endpoints, they are asked for.
     package func serve(_ endpoint: Endpoint) {
-        guard let endpoint = IPv4Endpoint(endpoint), StackNetwork.isDialled(endpoint.address) else { return }
+        guard let endpoint = IPv4Endpoint(endpoint), meshRange.isDialled(endpoint.address) else { return }
         if served.count >= Limits.stackForwardsMaximum { served = served.filter(\.value) }
         guard served.count < Limits.stackForwardsMaximum else { return }
         served[endpoint] = true
@@ -314,7 +324,9 @@ package final class StackClient {
 
     /// Frames wait in the TAP meanwhile.
     private func waitAgain() {
+        isPaused = true
         events.later(pause) { [weak self] in
+            self?.isPaused = false
             if let self, hasStarted, running == nil { begin() }
         }
         pause = min(pause * 2, StackClient.pauses.upperBound)

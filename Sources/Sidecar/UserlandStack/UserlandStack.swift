@@ -67,7 +67,8 @@ package final class UserlandStack {
         self.tap = TAPDevice(descriptor: tap)
         self.listener = listener
         epoll = mesh_epoll_create()
-        slirp = SlirpStack(poll: PollMirror(epoll: epoll), delegate: self)
+        slirp = SlirpStack(
+            range: MeshRange(containing: own.number), poll: PollMirror(epoll: epoll), delegate: self)
         guard slirp != nil, epoll >= 0 else { return nil }
     }
 

@@ -20,7 +20,7 @@ extension WorkloadConfiguration.Egress {
         }
         guard let number = IPAddress(parsing: host)?.v4 else { return nil }
         let address = IPv4Address(number: number)
-        if StackNetwork.contains(address) {
+        if MeshRange.original.contains(address) {
             return ConfigurationError(
                 "egress names \(spelling), an address inside the mesh", fix: "name the workload in calls")
         }

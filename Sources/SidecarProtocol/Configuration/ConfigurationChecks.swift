@@ -229,7 +229,7 @@ extension WorkloadConfiguration {
     private func foreignPorts() -> [Contradiction] {
         // Without serves, the program's own sockets say it.
         guard !serves.isEmpty, !serves.contains(.any) else { return [] }
-        let served = Set(serves.map(\.port))
+        let served = servedNumbers
         var found: [Contradiction] = []
         for (index, accept) in accepts.enumerated() {
             for port in accept.ports where !served.contains(port) {

@@ -4,7 +4,8 @@ import Primitives
 
 extension ConfigurationKey {
     package static let all =
-        names + image + flows + knownNames + state + channels + sidecar + keeping + times + limits + places
+        names + image + flows + network + knownNames + state + channels + sidecar + keeping + times + limits
+        + places
 
     private static let names: [ConfigurationKey] = [
         ConfigurationKey(
@@ -96,9 +97,9 @@ extension ConfigurationKey {
             """
             The ports that the program listens on. `8080` is `8080/tcp`; `{port: 8080, protocol: tcp}` says the same. `auto`, \
             which holds without this key, serves all TCP ports on which the program listens to those whom `accepts` \
-            names, but for those on 127.0.0.1 alone. UDP has to be named. `any` serves UDP ports below 32768, too, and where \
+            names, but for those on 127.0.0.1 alone. UDP has to be named. `any` serves UDP ports, too, and where \
             a program of the host's listens on 127.0.0.1 alone, those. `80:8080` (or `{port: 80, to: 8080}`) has callers dial 80 where \
-            the program listens on 8080.
+            the program listens on 8080. Of a range, `50000-50100/udp`, the ports that the program has open are served.
             """, none: "auto", value: { .text($0.description) },
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "any" ? .any : try ServicePort(parsing: text)

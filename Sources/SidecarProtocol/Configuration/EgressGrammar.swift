@@ -117,7 +117,7 @@ extension WorkloadConfiguration.Egress {
         }
         if NetworkLiteral.isIPv6(host) { return onlyIPv4(text, "an IPv6 address") }
         guard let address = IPv4Address(host), AddressReach(address) == .never else { return nil }
-        guard !StackNetwork.contains(address) else {
+        guard !MeshRange.original.contains(address) else {
             return ConfigurationError(
                 "\"\(text)\" is an address inside the mesh, and egress is for what lies outside",
                 fix: "name the workload in calls")

@@ -14,7 +14,9 @@ package enum LaunchSpeech {
     package static let keeping: UInt64 = 1
     /// `LauncherMessage.leave` and `.port`, with what the sidecar says to them.
     package static let leaving: UInt64 = 2
-    package static let own = leaving
+    /// `LauncherMessage.packets`, with what the sidecar says to it.
+    package static let judging: UInt64 = 3
+    package static let own = judging
 
     /// The value of a queued SIGTERM by which a runner asks a launcher to tell the callers first.
     package static let leaveValue = 0x6C65_6176
@@ -39,6 +41,8 @@ package enum LauncherMessage: Hashable, Sendable {
     case kept(String)
     /// The workload's connections and datagrams that find no listener are held in M, and told by the descriptor beside it.
     case dials
+    /// Pings, multicast and calls to the own address that find no listener are held in W, and told by the descriptor beside it.
+    case packets
     /// The program is about to get its stop signal: tell the callers, and say `left`.
     case leave
     /// The answer to `openPort`: 0 and the socket beside it, or an errno.
@@ -76,6 +80,8 @@ package enum SidecarMessage: Hashable, Sendable {
     case release(String)
     /// Let the kernel go on with one that it holds, by its number.
     case goOn(UInt32)
+    /// Let a packet that is held in W go on, or drop it.
+    case verdict(UInt32, passes: Bool)
     /// All callers know that this instance leaves.
     case left
     /// A launch without a program needs the host's socket for this line of `publish`.
@@ -184,6 +190,7 @@ extension LauncherMessage {
         case .speaks(let version): CBOR.array([.unsigned(6), .unsigned(version)]).encoded()
         case .kept(let name): CBOR.array([.unsigned(7), .text(name)]).encoded()
         case .dials: CBOR.array([.unsigned(8)]).encoded()
+        case .packets: CBOR.array([.unsigned(105)]).encoded()
         case .leave: CBOR.array([.unsigned(70)]).encoded()
         case .port(let line, let failure):
             CBOR.array([.unsigned(71), line.item, .unsigned(UInt64(UInt32(bitPattern: failure)))]).encoded()
@@ -216,6 +223,7 @@ extension LauncherMessage {
             guard case .text(let name) = parts[1] else { throw .unexpected(field: "name") }
             self = .kept(name)
         case (8, _): self = .dials
+        case (105, _): self = .packets
         case (70, _): self = .leave
         case (71, 3...):
             self = .port(try Publication(parts[1]), failure: try LauncherMessage.signed(parts[2], "failure"))
@@ -268,6 +276,7 @@ extension SidecarMessage {
             case .keep(let name): [.unsigned(10), .text(name)]
             case .release(let name): [.unsigned(11), .text(name)]
             case .goOn(let number): [.unsigned(12), .unsigned(UInt64(number))]
+            case .verdict(let number, let passes): [.unsigned(105), .unsigned(UInt64(number)), .bool(passes)]
             case .left: [.unsigned(70)]
             case .openPort(let line): [.unsigned(71), line.item]
             case .keepPorts(let lines): [.unsigned(72)] + lines.map(\.item)
@@ -295,6 +304,9 @@ extension SidecarMessage {
         case 10: self = .keep(try SidecarMessage.text(parts))
         case 11: self = .release(try SidecarMessage.text(parts))
         case 12: self = .goOn(UInt32(truncatingIfNeeded: try SidecarMessage.number(parts)))
+        case 105:
+            let number = UInt32(truncatingIfNeeded: try SidecarMessage.number(parts))
+            self = .verdict(number, passes: parts.dropFirst(2).first == .bool(true))
         case 70: self = .left
         case 71: self = .openPort(try Publication(parts.last ?? .null))
         case 72:

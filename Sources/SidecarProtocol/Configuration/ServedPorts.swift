@@ -1,4 +1,5 @@
-// `serves: ["80:8080"]`: a port that callers dial, where the program listens on another one.
+// `serves: ["80:8080"]`: a port that callers dial, where the program listens on another one. And
+// `50000-50100/udp`: a range, in which the program chooses its ports.
 
 import Primitives
 
@@ -8,23 +9,41 @@ extension WorkloadConfiguration {
         targets[port].map { ServicePort($0, port.protocol) } ?? port
     }
 
+    /// Whether a range of `serves` has it.
+    func isInRange(_ port: ServicePort) -> Bool {
+        network.lastPorts.contains {
+            $0.key.protocol == port.protocol && ($0.key.port...$0.value).contains(port.port)
+        }
+    }
+
+    /// The numbers of all ports that `serves` names, those of ranges included.
+    var servedNumbers: Set<UInt16> { Set(serves.flatMap { $0.port...(network.lastPorts[$0] ?? $0.port) }) }
+
     /// As `serves` has it.
     func spelledPort(_ port: ServicePort) -> ConfigurationValue {
         guard port != .any else { return .text("any") }
+        if let last = network.lastPorts[port] { return .text("\(port.port)-\(last)/\(port.protocol)") }
         let target = targets[port].map { [("to", ConfigurationValue.text("\($0)"))] } ?? []
         return .fields([("port", .text("\(port.port)"))] + target + [("protocol", .text("\(port.protocol)"))])
     }
 }
 
 extension ConfigurationKey {
-    /// The same key, of which an entry may lead to another port of the program's.
+    /// The same key, of which an entry may lead to another port of the program's, or be a range.
     func withTargets() -> ConfigurationKey {
         let plain = self
         return ConfigurationKey(
             name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
             read: { (text, names, configuration) throws(ConfigurationError) in
                 guard let colon = text.firstIndex(of: ":") else {
-                    return try plain.read(text, names, &configuration)
+                    let number = text.prefix { $0 != "/" }
+                    guard number.split(separator: "-").count == 2 else {
+                        return try plain.read(text, names, &configuration)
+                    }
+                    let range = try ConfigurationGrammar.ports(String(number))
+                    let first = try ServicePort(parsing: "\(range.lowerBound)" + text[number.endIndex...])
+                    configuration.network.lastPorts[first] = range.count > 1 ? range.upperBound : nil
+                    return try plain.read(first.description, names, &configuration)
                 }
                 let parts = text[text.index(after: colon)...].split(
                     separator: "/", omittingEmptySubsequences: false)
@@ -35,14 +54,21 @@ extension ConfigurationKey {
                 configuration.targets[port] = target == port.port ? nil : target
             },
             value: { configuration in .list(configuration.serves.map(configuration.spelledPort)) },
-            differs: { plain.differs($0, $1) || $0.targets != $1.targets },
+            differs: {
+                plain.differs($0, $1) || $0.targets != $1.targets
+                    || $0.network.lastPorts != $1.network.lastPorts
+            },
             copy: {
                 plain.copy($0, &$1)
                 $1.targets = $0.targets
+                $1.network.lastPorts = $0.network.lastPorts
             },
             extend: {
                 // A flag stands in place of what the file says of its port.
-                for port in $0.serves { $1.targets[port] = $0.targets[port] }
+                for port in $0.serves {
+                    $1.targets[port] = $0.targets[port]
+                    $1.network.lastPorts[port] = $0.network.lastPorts[port]
+                }
                 plain.extend($0, &$1)
             })
     }
@@ -51,7 +77,7 @@ extension ConfigurationKey {
 // MARK: - Canonical form
 
 extension WorkloadConfiguration {
-    var targetItem: CBOR {
+    static func item(of targets: [ServicePort: UInt16]) -> CBOR {
         .array(
             targets.sorted { $0.key < $1.key }.map { port, target in
                 .array([

@@ -104,6 +104,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     package var publishes: [ChannelRule] = []
     package var subscribes: [ChannelRule] = []
     package var datapath: Datapath
+    package var network = NetworkSettings()
     package var consistency: Consistency
     /// Whether the program finds state at `state.mesh`, of whichever kind. Channels need one, which is `eventual` where
     /// nothing else is said.
@@ -222,6 +223,7 @@ extension WorkloadConfiguration {
         static let names: UInt64 = 38
         static let place: UInt64 = 40
         static let targets: UInt64 = 42
+        static let network: UInt64 = 210
         static let schedule: UInt64 = 44
         static let readiness: UInt64 = 46
         static let publishes: UInt64 = 60
@@ -279,7 +281,8 @@ extension WorkloadConfiguration {
         if !names.isEmpty { fields[Key.names] = .array(names.map { .text($0.spelling) }) }
         if place != PlaceSettings() { fields[Key.place] = place.item }
         if limits.isSet { fields[Key.limits] = limits.item }
-        if !targets.isEmpty { fields[Key.targets] = targetItem }
+        if !targets.isEmpty { fields[Key.targets] = WorkloadConfiguration.item(of: targets) }
+        fields[Key.network] = network.item
         if schedule != Schedule() { fields[Key.schedule] = schedule.item }
         fields[Key.readiness] = readiness.map(\.item)
         if !publishes.isEmpty { fields[Key.publishes] = .array(publishes.map { .text($0.spelling) }) }
@@ -361,6 +364,7 @@ extension WorkloadConfiguration {
             telemetry = endpoint
         }
         if let item = fields[Key.state] { state = try State(item) }
+        network = try NetworkSettings(fields[Key.network])
         if fields[Key.egressRanges] != nil {
             try Egress.insert(try fields.array(Key.egressRanges, "egress"), into: &egress)
         }

@@ -75,11 +75,12 @@ extension WorkloadConfiguration {
             if targets.contains(where: { $0.protocol == .udp }) {
                 serves = accepts.isEmpty ? targets : [.any]
             }
-        } else if !serves.contains(.any), case let more = targets.filter({ !serves.contains($0) }),
+        } else if !serves.contains(.any),
+            case let more = targets.filter({ !serves.contains($0) && !isInRange($0) }),
             !more.isEmpty
         {
             for index in accepts.indices where accepts[index].ports.isEmpty {
-                accepts[index].ports = Set(serves.map(\.port)).sorted()
+                accepts[index].ports = servedNumbers.sorted()
             }
             serves += more
         }

@@ -1,11 +1,12 @@
 // Addresses by which the workload sees clients whose own can't be used inside it: those of 127.0.0.1, of IPv6, of UDP,
-// and all of them on `slirp`. They lie in the part of 198.19.0.0/16 that is no workload's.
+// and all of them on `slirp`. They lie in 198.19.255.0/24 whatever the mesh's range is, so that programs don't take them for
+// private ones, and trust them.
 
 import Primitives
 
 package struct StandIns: Sendable {
     /// 198.19.255.0
-    private static let base: UInt32 = 0xC613_FF00
+    package static let base: UInt32 = 0xC613_FF00
     package static let count = 254
 
     private var numbers: [IPAddress: Int] = [:]

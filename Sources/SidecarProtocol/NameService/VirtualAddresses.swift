@@ -2,10 +2,9 @@
 //
 // Theory of operation
 //
-//   198.18.0.0/15 is set aside for benchmarks (RFC 2544) and routed nowhere, so that no program expects
-//   anything else there. An identity gets 198.18.1.0 plus a keyed hash modulo 65,024, and the next free
-//   address where that one is taken: nearly always the same one in every sidecar and every run, though
-//   nothing depends on it. Its local half is the same offset in 198.19.0.0/16, the source of deliveries
+//   An identity gets the first workload's address of the range (`MeshRange`) plus a keyed hash modulo 65,024, and
+//   the next free address where that one is taken: nearly always the same one in every sidecar and every run, though
+//   nothing depends on it. Its local half is the same offset in the range's upper /16, the source of deliveries
 //   to services that listen on 127.0.0.1 only. Within a run no address goes to a second identity; the
 //   table is kept on disk, so that a replaced sidecar goes on with it.
 //
@@ -16,30 +15,18 @@
 
 import Primitives
 
-/// The addresses of 198.18.0.0/15 that aren't workloads'.
-package enum ReservedAddress {
-    /// 198.18.0.1, the gateway of the userland stack.
-    package static let gateway: UInt32 = 0xC612_0001
-    /// 198.18.0.2, which libslirp wants for a name server of its own; never used.
-    package static let unusedNameServer: UInt32 = 0xC612_0002
-    /// 198.18.0.53, the name service.
-    package static let nameService: UInt32 = 0xC612_0035
-    /// 198.18.0.63, `state.mesh`.
-    package static let state: UInt32 = 0xC612_003F
-    /// 198.18.0.0/15
-    package static let network: UInt32 = 0xC612_0000
-    package static let networkMask: UInt32 = 0xFFFE_0000
-}
-
 package struct VirtualAddresses: Sendable {
-    /// 198.18.1.0
-    static let first: UInt32 = 0xC612_0100
-    /// 198.18.1.0 to 198.18.254.255
+    /// x.y.1.0 to x.y.254.255
     package static let count: UInt32 = 65_024
-    /// From 198.18/16 to 198.19/16.
+    private static let firstOffset: UInt32 = 0x0100
+    /// From the lower /16 to the upper one.
     static let localOffset: UInt32 = 0x0001_0000
 
     package let domain: TrustDomainID
+    package private(set) var range = MeshRange.original
+    /// Addresses of this range stand for their twins in `range`.
+    var alias: MeshRange?
+    private var first: UInt32 { range.first + VirtualAddresses.firstOffset }
     private var addressOf: [WorkloadName: UInt32] = [:]
     private var workloadAt: [UInt32: WorkloadName] = [:]
     private var addressOfVersion: [VersionName: UInt32] = [:]
@@ -51,22 +38,25 @@ package struct VirtualAddresses: Sendable {
     }
 
     /// A table that holds one's own address only.
-    package init(domain: TrustDomainID, own: WorkloadName) {
+    package init(domain: TrustDomainID, own: WorkloadName, range: MeshRange = .original) {
         self.domain = domain
+        self.range = range
         _ = assign(own)
     }
 
     /// Where the table would put `workload` if nothing else were in it: one's own address.
-    package static func preferred(_ workload: WorkloadName, domain: TrustDomainID) -> UInt32 {
+    package static func preferred(
+        _ workload: WorkloadName, domain: TrustDomainID, in range: MeshRange = .original
+    ) -> UInt32 {
         let hash = BLAKE2b.hash(Array(workload.description.utf8), key: domain.bytes, count: 16).prefix(8)
         let number = hash.reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
-        return first + UInt32(number % UInt64(count))
+        return range.first + firstOffset + UInt32(number % UInt64(count))
     }
 
     /// The address of `workload`, given now where it had none. Nil when every address is taken.
     package mutating func assign(_ workload: WorkloadName) -> (address: UInt32, isNew: Bool)? {
         if let address = addressOf[workload] { return (address, false) }
-        guard let address = free(from: VirtualAddresses.preferred(workload, domain: domain)) else {
+        guard let address = free(from: VirtualAddresses.preferred(workload, domain: domain, in: range)) else {
             return nil
         }
         addressOf[workload] = address
@@ -80,7 +70,7 @@ package struct VirtualAddresses: Sendable {
     ) -> (address: UInt32, isNew: Bool)? {
         let name = VersionName(workload: workload, version: version)
         if let address = addressOfVersion[name] { return (address, false) }
-        guard let address = free(from: VirtualAddresses.preferred(workload, domain: domain)) else {
+        guard let address = free(from: VirtualAddresses.preferred(workload, domain: domain, in: range)) else {
             return nil
         }
         take(address, for: name)
@@ -95,11 +85,11 @@ package struct VirtualAddresses: Sendable {
 
     private func free(from preferred: UInt32) -> UInt32? {
         guard workloadAt.count < VirtualAddresses.count else { return nil }
-        var offset = preferred - VirtualAddresses.first
-        while workloadAt[VirtualAddresses.first + offset] != nil {
+        var offset = preferred - first
+        while workloadAt[first + offset] != nil {
             offset = (offset + 1) % VirtualAddresses.count
         }
-        return VirtualAddresses.first + offset
+        return first + offset
     }
 
     package func address(of workload: WorkloadName) -> UInt32? { addressOf[workload] }
@@ -124,13 +114,15 @@ package struct VirtualAddresses: Sendable {
         return IPAddress(high: prefix(of: domain) | half, low: UInt64(address & 0xFFFF))
     }
 
-    /// The IPv4 twin of an IPv6 address of this domain; an IPv4 address as it is.
+    /// The IPv4 twin of an IPv6 address of this domain; an IPv4 address as it is, unless it is of the alias.
     package func v4(of address: IPAddress) -> UInt32? {
-        if let number = address.v4 { return number }
+        if let number = address.v4 {
+            return MeshRange(containing: number) == alias ? range.twin(of: number) : number
+        }
         let isOurs = address.high & ~VirtualAddresses.localBit == VirtualAddresses.prefix(of: domain)
         guard isOurs, address.low <= 0xFFFF else { return nil }
         let half = address.high & VirtualAddresses.localBit == 0 ? 0 : VirtualAddresses.networkBit
-        return 0xC612_0000 | half | UInt32(address.low)
+        return range.first | half | UInt32(address.low)
     }
 
     /// The domain's /48, as the high half of an address.
@@ -140,7 +132,7 @@ package struct VirtualAddresses: Sendable {
 
     /// What tells the upper /49 from the lower one.
     private static let localBit: UInt64 = 0x8000
-    /// What tells 198.19 from 198.18.
+    /// What tells the upper /16 from the lower one.
     private static let networkBit: UInt32 = 0x0001_0000
 
     // MARK: On disk
@@ -166,8 +158,11 @@ package struct VirtualAddresses: Sendable {
             case .bytes(let id) = parts[0], let domain = TrustDomainID(id), case .array(let rows) = parts[1]
         else { throw .unexpected(field: "addresses") }
         self.domain = domain
+        if case .array(let cells)? = rows.first, case .unsigned(let number)? = cells.first {
+            range = MeshRange(containing: UInt32(truncatingIfNeeded: number))
+        }
         for row in rows {
-            let (address, workload, version) = try VirtualAddresses.read(row)
+            let (address, workload, version) = try read(row)
             guard version == nil, addressOf[workload] == nil, workloadAt[address] == nil else {
                 throw .unexpected(field: "addresses")
             }
@@ -176,13 +171,13 @@ package struct VirtualAddresses: Sendable {
         }
         guard parts.count > 2, case .array(let versions) = parts[2] else { return }
         for row in versions {
-            let (address, workload, version) = try VirtualAddresses.read(row)
+            let (address, workload, version) = try read(row)
             guard let version, workloadAt[address] == nil else { throw .unexpected(field: "addresses") }
             take(address, for: VersionName(workload: workload, version: version))
         }
     }
 
-    private static func read(
+    private func read(
         _ row: CBOR
     ) throws(CBORError) -> (address: UInt32, workload: WorkloadName, version: VersionPrefix?) {
         guard case .array(let cells) = row, (3...4).contains(cells.count),
@@ -190,7 +185,7 @@ package struct VirtualAddresses: Sendable {
             let address = UInt32(exactly: number), case .text(let namespace) = cells[1],
             case .text(let name) = cells[2],
             let workload = try? WorkloadName(namespace: namespace, name: name),
-            address >= VirtualAddresses.first, address - VirtualAddresses.first < VirtualAddresses.count
+            address &- (range.first + VirtualAddresses.firstOffset) < VirtualAddresses.count
         else { throw .unexpected(field: "addresses") }
         guard cells.count > 3 else { return (address, workload, nil) }
         guard case .text(let text) = cells[3], let version = VersionPrefix(text), version.label == text else {

@@ -47,21 +47,45 @@ package struct RefusedDial: Hashable, Sendable {
     /// Reads a packet that the workload sent, of either family: the first segment of a connection, or a datagram. Nil where
     /// other headers stand in front, or it is neither.
     package init?(sent bytes: [UInt8]) {
-        guard let version = bytes.first.map({ $0 >> 4 }), version == 4 || version == 6 else { return nil }
-        let size = version == 4 ? 4 : 16
-        let (header, kind, addresses) = version == 4 ? (Int(bytes[0] & 15) * 4, 9, 12) : (40, 6, 8)
-        guard header >= 20, bytes.count >= header + 4,
-            let flowProtocol = FlowProtocol(rawValue: bytes[kind]),
-            let source = IPAddress(Array(bytes[addresses..<addresses + size])),
-            let destination = IPAddress(Array(bytes[addresses + size..<addresses + 2 * size]))
-        else { return nil }
+        guard let packet = SentPacket(bytes), let flowProtocol = FlowProtocol(rawValue: packet.protocol)
+        else {
+            return nil
+        }
         func port(_ offset: Int) -> UInt16 { UInt16(bytes[offset]) << 8 | UInt16(bytes[offset + 1]) }
         self.init(
-            source: Endpoint(source, port(header)), destination: Endpoint(destination, port(header + 2)),
+            source: Endpoint(packet.source, port(packet.payload)),
+            destination: Endpoint(packet.destination, port(packet.payload + 2)),
             flowProtocol)
     }
 
     private static let icmp: UInt8 = 1
     private static let tcp: UInt8 = 6
     private static let udp: UInt8 = 17
+}
+
+/// The IP header of a packet that the workload sent, of either family.
+package struct SentPacket {
+    package let source: IPAddress
+    package let destination: IPAddress
+    let `protocol`: UInt8
+    /// Where the next header begins; four bytes of it are there.
+    let payload: Int
+
+    package init?(_ bytes: [UInt8]) {
+        guard let version = bytes.first.map({ $0 >> 4 }), version == 4 || version == 6 else { return nil }
+        let size = version == 4 ? 4 : 16
+        let (header, kind, addresses) = version == 4 ? (Int(bytes[0] & 15) * 4, 9, 12) : (40, 6, 8)
+        guard header >= 20, bytes.count >= header + 4,
+            let source = IPAddress(Array(bytes[addresses..<addresses + size])),
+            let destination = IPAddress(Array(bytes[addresses + size..<addresses + 2 * size]))
+        else { return nil }
+        (self.source, self.destination, self.protocol, payload) = (source, destination, bytes[kind], header)
+    }
+
+    package var isICMP: Bool { `protocol` == (source.isIPv4 ? 1 : 58) }
+}
+
+extension IPAddress {
+    /// Whether it is a multicast group, or the address for broadcasts.
+    package var isForMany: Bool { v4.map { $0 >> 28 == 14 || $0 == .max } ?? (high >> 56 == 0xFF) }
 }

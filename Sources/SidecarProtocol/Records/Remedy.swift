@@ -16,10 +16,11 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         package var address: String
         /// 0 where only a name was asked for.
         package var port: UInt16
+        package var flowProtocol: FlowProtocol
 
         package init(
             rule: String, direction: FlowDirection, source: WorkloadName?, destination: WorkloadName?,
-            address: String, port: UInt16
+            address: String, port: UInt16, flowProtocol: FlowProtocol = .tcp
         ) {
             self.rule = rule
             self.direction = direction
@@ -27,12 +28,17 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             self.destination = destination
             self.address = address
             self.port = port
+            self.flowProtocol = flowProtocol
         }
     }
 
     /// Nil where no line of a configuration decides.
     package init?(_ refusal: Refusal) {
         guard let source = refusal.source else { return nil }
+        if let text = Remedy.ofMulticast[refusal.rule] {
+            description = text
+            return
+        }
         if refusal.destination == nil {
             guard refusal.rule.hasPrefix(Remedy.noEgress) else { return nil }
             description = Remedy.egress(refusal)
@@ -51,6 +57,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
                 "add --accept \(caller) to \(isOwn ? "its start" : destination.name), or accepts: [\(caller)] to "
                 + (isOwn ? "its file" : "the file of \(destination.name)")
         case "not in serves", Remedy.notServed:
+            let port = refusal.flowProtocol == .udp ? "\(port)/udp" : "\(port)"
             description =
                 "add --serve \(port) to \(isOwn ? "its start" : destination.name), or serves: [\(port)] to "
                 + (isOwn ? "its file" : "the file of \(destination.name)")
@@ -85,6 +92,12 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
     // MARK: Rules that no configuration states
 
     package static let noEgress = "no rule in egress"
+    package static let noMulticast = "multicast and broadcast aren't carried"
+    package static let noDiscovery = "mDNS and SSDP aren't relayed"
+    private static let ofMulticast = [
+        noMulticast: "give the program its peers by their names, such as web.mesh",
+        noDiscovery: "add --lan discover, or lan: discover to its file",
+    ]
     package static let notServed = "callee doesn't serve this port"
     package static let notRunning = "callee isn't running"
     package static let notReached = "callee isn't reached"
@@ -100,7 +113,8 @@ extension FlowRecord {
             Remedy.Refusal(
                 rule: rule, direction: direction, source: workload(source),
                 destination: workload(destination),
-                address: destination.endpoint?.description ?? attempt?.name ?? "", port: port.port))
+                address: destination.endpoint?.description ?? attempt?.name ?? "", port: port.port,
+                flowProtocol: port.protocol))
     }
 
     /// For the person who started the workload; nil for what others were refused here.

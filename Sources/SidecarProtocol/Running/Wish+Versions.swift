@@ -12,6 +12,7 @@ extension Wish {
     package func version(turn: UInt64) -> UInt64 {
         var wish = self
         (wish.place, wish.needs, wish.surroundings, wish.source) = (PlaceSettings(), [], [], "")
+        wish.hasPrivateAddresses = false
         (wish.compiled, wish.statedLaunchVersion) = ([], nil)
         (wish.published, wish.labels) = ([], [])
         return CBOR.array([.bytes(wish.encoded()), .unsigned(turn)]).shortHash

@@ -51,6 +51,8 @@ package struct Wish: Hashable, Sendable {
     package var compiled: [UInt8] = []
     /// See `launchVersion`; nil in specs of earlier releases.
     package var statedLaunchVersion: UInt64?
+    /// False for a workload that an earlier release applied first: it keeps the original range on every host. No part of its version.
+    package var hasPrivateAddresses = false
     /// The ports that each host's gateway opens for it. They stand beside the config, and are no part of its version.
     package var published: [Publication] = []
     /// `NAME=value`, for the Docker API; empty in projects that have none. They are no part of its version either.
@@ -88,6 +90,7 @@ extension Wish {
         static let schedule: UInt64 = 78
         static let readiness: UInt64 = 80
         static let compiled: UInt64 = 82
+        static let hasPrivateAddresses: UInt64 = 210
         static let checks: UInt64 = 84
         static let published: UInt64 = 140
         static let labels: UInt64 = 200
@@ -107,6 +110,7 @@ extension Wish {
         fields.known[Key.patience] = .unsigned(patience.milliseconds)
         if preparation != Preparation() { fields.known[Key.preparation] = preparation.item }
         if keepsLog { fields.known[Key.keepsLog] = .bool(true) }
+        if hasPrivateAddresses { fields.known[Key.hasPrivateAddresses] = .bool(true) }
         fields.known[Key.health] = health.map(\.item)
         if !needs.isEmpty { fields.known[Key.needs] = .array(needs.map(\.item)) }
         if place != PlaceSettings() { fields.known[Key.place] = place.item }
@@ -129,7 +133,7 @@ extension Wish {
             canonical: bytes, of: "wish", keys: Key.namespace...Key.keepsLog,
             later: [
                 Key.health, Key.needs, Key.place, Key.volumes, Key.programs, Key.paths, Key.files,
-                Key.schedule, Key.readiness, Key.labels,
+                Key.schedule, Key.readiness, Key.labels, Key.hasPrivateAddresses,
                 Key.published, Key.compiled, Key.checks, Key.launchVersion,
             ]
         ).known
@@ -152,6 +156,7 @@ extension Wish {
             self.patience = .milliseconds(UInt64(patience))
             if let item = fields[Key.preparation] { preparation = try Preparation(item) }
             keepsLog = fields[Key.keepsLog] == .bool(true)
+            hasPrivateAddresses = fields[Key.hasPrivateAddresses] == .bool(true)
             if let item = fields[Key.health] { health = try HealthCheck(item) }
             if fields[Key.needs] != nil {
                 for item in try fields.array(Key.needs, "needs") { needs.append(try Need(item)) }

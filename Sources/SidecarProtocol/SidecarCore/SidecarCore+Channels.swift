@@ -237,8 +237,8 @@ extension SidecarCore {
         let address = addresses?.address(of: publisher).map { IPAddress(v4: $0) }
         return Flow(
             direction: direction, workload: workload, port: .channels,
-            source: Endpoint(address ?? SidecarCore.stateEndpoint.address, 0),
-            destination: SidecarCore.stateEndpoint, phase: .opening, link: link, permit: permit,
+            source: Endpoint(address ?? ranges.own.state.address, 0),
+            destination: ranges.own.state, phase: .opening, link: link, permit: permit,
             since: now.monotonic)
     }
 

@@ -99,7 +99,7 @@ extension SidecarCore {
     }
 
     /// New flows out of the mesh: on record only, and never of a workload whose certificate is revoked.
-    private var mayLeave: Bool { !isUnrecordable && !isEgressRevoked }
+    package var mayLeave: Bool { !isUnrecordable && !isEgressRevoked }
 
     /// One's own revocation ends what has left the mesh, too. A policy that takes it back, or a certificate
     /// that it doesn't name, lets new flows out again.

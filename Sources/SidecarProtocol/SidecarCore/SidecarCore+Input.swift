@@ -44,6 +44,8 @@ extension SidecarCore {
         /// The shell sees connections that find no listener, and tells of each.
         case seesRefusedDials
         case dialRefused(RefusedDial)
+        /// The workload has sent an echo request there.
+        case pinged(IPAddress)
         /// A connection or datagram that finds no listener, and waits for `releaseDial`.
         case dialHeld(HeldDialID, RefusedDial)
         /// A session's peer proved itself anew, with a renewed certificate.

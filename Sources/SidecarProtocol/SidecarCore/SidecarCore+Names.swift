@@ -12,7 +12,7 @@ extension SidecarCore {
         var question = question
         question.name = fullName(question.name, query)
         if configuration.hasState, question.name == MeshNames.state {
-            let address = NameAnswer.address(IPAddress(v4: ReservedAddress.state))
+            let address = NameAnswer.address(ranges.own.state.address)
             return effects.append(.answer(query, question.kind == .a ? address : .noData))
         }
         switch MeshNames.read(question.name, namespace: namespace) {
@@ -22,7 +22,7 @@ extension SidecarCore {
             effects.append(.answer(query, question.name == "mesh" ? .noData : .nameError))
         case .reverse(let address):
             guard question.kind == .ptr else { return effects.append(.answer(query, .noData)) }
-            if configuration.hasState, address.v4 == ReservedAddress.state {
+            if configuration.hasState, address == ranges.own.state.address {
                 return effects.append(.answer(query, .pointer(MeshNames.state)))
             }
             let asked = addresses?.v4(of: address)
@@ -169,9 +169,15 @@ extension SidecarCore {
     }
 
     func listeningAddresses(of callee: Callee) -> [IPAddress] {
-        let v4 = IPAddress(v4: callee.address)
-        guard hasIPv6, let addresses else { return [v4] }
-        return [v4, VirtualAddresses.v6(of: callee.address, domain: addresses.domain)]
+        var v4 = [IPAddress(v4: callee.address)]
+        if let alias = ranges.alias { v4.append(IPAddress(v4: alias.twin(of: callee.address))) }
+        guard hasIPv6, let addresses else { return v4 }
+        return v4 + [VirtualAddresses.v6(of: callee.address, domain: addresses.domain)]
+    }
+
+    /// Whether this is the address of a workload that `calls` names.
+    package func isCallee(at address: IPAddress) -> Bool {
+        addresses?.v4(of: address).flatMap { addresses?.workload(at: $0) }.flatMap { callees[$0] } != nil
     }
 
     /// The IPv6 twin of a virtual address; nil where the datapath has no IPv6.

@@ -5,25 +5,32 @@ import Primitives
 extension WorkloadConfiguration {
     /// Whether the program's own sockets say what it serves.
     package var servesWhatListens: Bool {
-        (serves.isEmpty || serves.contains(.any)) && !accepts.isEmpty && isNamed
+        (serves.isEmpty || serves.contains(.any) || !network.lastPorts.isEmpty) && !accepts.isEmpty && isNamed
     }
 
     /// Whether callers may find a port here, named or found.
     package var isServer: Bool { !servesNamed.isEmpty || servesWhatListens }
 
-    /// The ports that `serves` gives by their numbers.
-    package var servesNamed: [ServicePort] { serves.filter { $0 != .any } }
+    /// The ports that `serves` gives by their numbers, without those of ranges.
+    package var servesNamed: [ServicePort] { serves.filter { $0 != .any && network.lastPorts[$0] == nil } }
+
+    /// Whether the program's UDP sockets count among those that say what it serves.
+    package var findsDatagramPorts: Bool {
+        serves.contains(.any) || network.lastPorts.keys.contains { $0.protocol == .udp }
+    }
 
     /// What is served of that on which the program listens.
     func served(of listeners: [ProgramListener]) -> [ServicePort] {
-        let open = listeners.filter { $0.port.protocol == .tcp || $0.port.port < Limits.ephemeralPortsBegin }
-        guard serves.contains(.any) else {
-            return Set(open.filter { !$0.isLocal && $0.port.protocol == .tcp }.map(\.port)).sorted()
+        guard !serves.isEmpty else {
+            return Set(listeners.filter { !$0.isLocal && $0.port.protocol == .tcp }.map(\.port)).sorted()
         }
+        let named = servesNamed + listeners.map(\.port).filter(isInRange)
+        guard serves.contains(.any) else { return Set(named).sorted() }
         // What a program opens on 127.0.0.1 beside a port for others isn't meant for others; nor is anything there in a
         // container, for which programs of images are made.
-        let isLocal = image.name.isEmpty && open.allSatisfy(\.isLocal)
-        return Set(open.filter { $0.isLocal == isLocal }.map(\.port) + servesNamed).sorted()
+        let isLocal = image.name.isEmpty && listeners.allSatisfy { $0.isLocal || $0.mayBeClient }
+        let open = listeners.filter { $0.mayBeClient ? !$0.isLocal : $0.isLocal == isLocal }
+        return Set(open.map(\.port) + named).sorted()
     }
 }
 
@@ -32,10 +39,18 @@ package struct ProgramListener: Hashable, Sendable {
     package let port: ServicePort
     /// Whether it is for the workload's own processes, thus on 127.0.0.1 or ::1.
     package let isLocal: Bool
+    /// Whether it takes the datagrams of one peer alone.
+    package let isConnected: Bool
 
-    package init(_ port: ServicePort, isLocal: Bool) {
+    package init(_ port: ServicePort, isLocal: Bool, isConnected: Bool = false) {
         self.port = port
         self.isLocal = isLocal
+        self.isConnected = isConnected
+    }
+
+    /// A UDP socket that waits for an answer looks like one whose port two programs have agreed on.
+    var mayBeClient: Bool {
+        port.protocol == .udp && (isConnected || port.port >= Limits.ephemeralPortsBegin)
     }
 }
 
@@ -49,7 +64,7 @@ extension SidecarCore {
         guard configuration.servesWhatListens, !isStopping, !isLeaving else { return }
         let since = portsAwaitedSince ?? now.monotonic
         portsAwaitedSince = since
-        let open = configuration.served(of: listeners)
+        let open = configuration.served(of: withoutClients(listeners))
         // A program may close a port behind its caller, and goes on speaking with that one.
         let left = authorizer.found.filter { port in
             !open.contains(port) && flows.values.contains { $0.direction == .inbound && $0.port == port }
@@ -69,6 +84,21 @@ extension SidecarCore {
         // Those who call wait for the first port for as long as a program may take to begin.
         if isChanged || !isAwaitingPorts { sendAllVerdicts() }
         lookAgain()
+    }
+
+    /// Each lookup of a name opens a UDP socket for a moment, and callers needn't hear of those. So such a socket counts
+    /// once it has lasted, or when a caller asks because its datagram found no listener.
+    private mutating func withoutClients(_ listeners: [ProgramListener]) -> [ProgramListener] {
+        let doubtful = listeners.filter { $0.mayBeClient && !configuration.isInRange($0.port) }
+        clientPortsSince = Dictionary(doubtful.map { ($0.port, clientPortsSince[$0.port] ?? now.monotonic) })
+        { $1 }
+        let isAsked = !isAwaitingPorts && links.values.contains { ($0.question?.number ?? 0) > 0 }
+        let found = Set(authorizer.found)
+        return listeners.filter { listener in
+            guard listener.mayBeClient, let since = clientPortsSince[listener.port] else { return true }
+            return isAsked || found.contains(listener.port)
+                || !listener.isConnected && now.monotonic - since >= Limits.lastingSocketSpan
+        }
     }
 
     /// Nothing is said to callers yet, who then wait.
@@ -106,8 +136,10 @@ extension SidecarCore {
 }
 
 extension Limits {
-    /// From here on the kernel gives ports to UDP sockets that ask, and don't serve.
+    /// From here on the kernel gives ports to UDP sockets that name none.
     static let ephemeralPortsBegin: UInt16 = 32_768
+    /// A UDP socket that is open for so long waits for more than one answer.
+    static let lastingSocketSpan = MonotonicTime.Span.milliseconds(500)
     /// How often the program's listening sockets are looked at: while a caller wants a port that isn't there, and else.
     static let portsLookQuick = MonotonicTime.Span.milliseconds(50)
     static let portsLook = MonotonicTime.Span.seconds(1)

@@ -32,6 +32,7 @@ extension SidecarCore {
     /// A connection, or a datagram, to a virtual address without a listener.
     mutating func refused(_ dial: RefusedDial) {
         let port = ServicePort(dial.destination.port, dial.flowProtocol)
+        guard !dial.destination.address.isForMany else { return refused(multicast: dial) }
         guard let address = addresses?.v4(of: dial.destination.address),
             let name = addresses?.workload(at: address), name != configuration.workload,
             callees[name]?.listeners.contains(port) != true
@@ -40,6 +41,25 @@ extension SidecarCore {
         note(
             tried: MeshNames.spell(name, namespace: configuration.workload.namespace) + ":\(port.port)",
             port: port, rule: rule, workload: name, source: dial.source, destination: dial.destination)
+    }
+
+    /// A datagram to a group, or to everybody. Its sender hears of no error, and so the log says it, once.
+    private mutating func refused(multicast dial: RefusedDial) {
+        // Programs send the same by IPv6, which adds nothing.
+        let group = DiscoveryGroup.allCases.first {
+            dial.destination.address.isV6
+                ? $0.endpoint.port == dial.destination.port : $0.endpoint == dial.destination
+        }
+        guard group == nil || !configuration.network.discovers else { return }
+        let rule = group == nil ? Remedy.noMulticast : Remedy.noDiscovery
+        let count = effects.count
+        note(
+            tried: "\(dial.destination)", port: ServicePort(dial.destination.port, .udp), rule: rule,
+            workload: nil,
+            source: dial.source, destination: dial.destination)
+        if effects.count > count, case .record(let record)? = effects.last, let complaint = record.complaint {
+            log(.warning, "\(complaint)")
+        }
     }
 
     /// Why there is no listener for a port of `name`.

@@ -35,7 +35,6 @@ extension SidecarCore {
     }
 
     package static let statePort = ServicePort(6379, .tcp)
-    package static let stateEndpoint = Endpoint(IPAddress(v4: ReservedAddress.state), statePort.port)
 
     /// Whether this instance holds a replica of its workload's state.
     var isReplica: Bool { credential?.certificate.contents.replica != nil }

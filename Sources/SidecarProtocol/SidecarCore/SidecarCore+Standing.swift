@@ -17,7 +17,7 @@ extension SidecarCore {
             takeAddresses(in: credential.bundle.id)
             openCallees()
             if configuration.hasState {
-                effects.append(.listen(SidecarCore.stateEndpoint.address, SidecarCore.statePort))
+                effects.append(.listen(ranges.own.state.address, SidecarCore.statePort))
             }
             if wantsIPv6 { openIPv6() }
             allowLiterals()
@@ -35,14 +35,15 @@ extension SidecarCore {
     }
 
     private mutating func takeAddresses(in domain: TrustDomainID) {
-        if let restoredAddresses, restoredAddresses.domain == domain,
+        if let restoredAddresses, restoredAddresses.domain == domain, restoredAddresses.range == ranges.own,
             restoredAddresses.address(of: configuration.workload) != nil
         {
             addresses = restoredAddresses
         } else {
-            addresses = VirtualAddresses(domain: domain, own: configuration.workload)
+            addresses = VirtualAddresses(domain: domain, own: configuration.workload, range: ranges.own)
             persistAddresses()
         }
+        addresses?.alias = ranges.alias
     }
 
     // MARK: Announcing

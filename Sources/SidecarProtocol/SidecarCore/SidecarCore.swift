@@ -36,6 +36,8 @@ package struct SidecarCore {
     var credential: Credential?
     /// Why the newest attempt to renew it failed; nil where none did since it came.
     package internal(set) var renewalProblem: String?
+    /// Set before the first certificate comes.
+    package var ranges = LaunchRanges()
     var addresses: VirtualAddresses?
     /// The table of an earlier incarnation, taken over once the trust domain is known.
     let restoredAddresses: VirtualAddresses?
@@ -111,6 +113,8 @@ package struct SidecarCore {
 
     /// Since when the program runs, where its ports are to be found.
     var portsAwaitedSince: MonotonicTime?
+    /// Since when each UDP socket is open that may be a mere client's.
+    var clientPortsSince: [ServicePort: MonotonicTime] = [:]
     /// Those of `gatewayPorts` at which the program listens.
     var openGatewayPorts: Set<ServicePort> = []
     /// What the door decides by.
@@ -229,6 +233,7 @@ package struct SidecarCore {
         case .dialHeld(let id, let dial): held(id, dial)
         case .portsSeen(let link): portsSeen(by: link)
         case .dialRefused(let dial): refused(dial)
+        case .pinged(let address): pinged(address)
         case .workloadDialled(let flow, let source, let destination, let flowProtocol):
             dialled(flow, source, destination, flowProtocol)
         case .linkEstablished(let link, let peer, let path): established(link, peer, path)

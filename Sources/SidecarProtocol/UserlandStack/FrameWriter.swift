@@ -5,13 +5,18 @@ import Primitives
 package struct FrameWriter: Sendable {
     /// The TAP's address inside the workload's network namespace.
     package let workload: HardwareAddress
+    private let gateway: HardwareAddress
     /// Bytes of an IPv4 packet.
     package let transmissionUnit: Int
     /// Tells the fragments of one datagram from those of the next.
     private var identification: UInt16 = 0
 
-    package init(workload: HardwareAddress, transmissionUnit: Int = StackNetwork.transmissionUnit) {
+    package init(
+        workload: HardwareAddress, range: MeshRange = .original,
+        transmissionUnit: Int = StackNetwork.transmissionUnit
+    ) {
         self.workload = workload
+        gateway = range.gatewayHardware
         self.transmissionUnit = max(transmissionUnit, 68)
     }
 
@@ -26,7 +31,7 @@ package struct FrameWriter: Sendable {
     /// "The gateway has `request.target`."
     package func answer(to request: ARPPacket) -> [UInt8] {
         arp(
-            operation: 2, from: StackNetwork.gatewayHardware, request.target,
+            operation: 2, from: gateway, request.target,
             to: request.senderHardware, request.sender, ethernetTo: workload)
     }
 
@@ -221,8 +226,8 @@ package struct FrameWriter: Sendable {
         toWorkload: Bool, fragment: UInt16 = 0x4000
     ) -> [UInt8] {
         var frame = ethernet(
-            from: toWorkload ? StackNetwork.gatewayHardware : workload,
-            to: toWorkload ? workload : StackNetwork.gatewayHardware, type: EthernetFrame.ipv4Type,
+            from: toWorkload ? gateway : workload,
+            to: toWorkload ? workload : gateway, type: EthernetFrame.ipv4Type,
             room: IPv4Packet.headerCount + payload.count)
         // A whole packet says "don't fragment" instead, and needs no identification (RFC 6864 §4.1).
         let isWhole = fragment & 0x3FFF == 0

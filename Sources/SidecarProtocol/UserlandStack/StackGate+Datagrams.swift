@@ -10,9 +10,9 @@ extension StackGate {
     mutating func receiveFragment(_ frame: RawSpan, at now: MonotonicTime, effects: inout [Effect]) {
         guard let fragment = IPv4Fragment(frame), fragment.hardwareSource == configuration.hardware,
             fragment.source == configuration.own,
-            fragment.hardwareDestination == StackNetwork.gatewayHardware,
+            fragment.hardwareDestination == meshRange.gatewayHardware,
             fragment.destination.number < 0xE000_0000, fragment.protocol == FlowProtocol.udp.rawValue,
-            !StackNetwork.contains(fragment.destination) || servesDatagrams(to: fragment.destination)
+            !meshRange.contains(fragment.destination) || servesDatagrams(to: fragment.destination)
         else {
             counters.fragments &+= 1
             return
@@ -20,14 +20,14 @@ extension StackGate {
         guard let whole = fragments.add(fragment, in: frame),
             let datagram = UDPDatagram.read(whole, from: fragment.source, to: fragment.destination)
         else { return }
-        guard !StackNetwork.contains(fragment.destination) else {
+        guard !meshRange.contains(fragment.destination) else {
             return effects.append(.report(.datagram(datagram.tuple, datagram.data)))
         }
         receiveEgress(whole, fragment, at: now, effects: &effects)
     }
 
     private func servesDatagrams(to address: IPv4Address) -> Bool {
-        configuration.datapath == .slirp && StackNetwork.isDialled(address) && address != configuration.own
+        configuration.datapath == .slirp && meshRange.isDialled(address) && address != configuration.own
     }
 
     /// libslirp gets a datagram that leaves the mesh in one frame, however long.

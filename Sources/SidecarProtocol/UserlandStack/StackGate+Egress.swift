@@ -265,7 +265,7 @@ extension StackGate {
         switch packet.protocol {
         case FlowProtocol.tcp.rawValue:
             guard let segment = TCPSegment(packet, in: frame) else { return .drop }
-            return StackNetwork.contains(packet.source)
+            return meshRange.contains(packet.source)
                 ? passesVirtual(segment, packet.source) : passesEgress(segment, packet.source, at: now)
         case FlowProtocol.udp.rawValue: return passesDatagram(frame, packet.source, packet.payload, at: now)
         default: return .pass

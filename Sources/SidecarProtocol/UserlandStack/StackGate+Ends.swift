@@ -79,7 +79,7 @@ extension StackGate {
     /// The frame that makes libslirp let go of a finished connection; nil if it has already.
     package func release(_ flow: StackFlow) -> [UInt8]? {
         let numbers =
-            StackNetwork.contains(flow.destination.address)
+            meshRange.contains(flow.destination.address)
             ? connections[flow]?.numbers : egress[flow]?.numbers
         // The socket may be that of a new connection of the same addresses by now.
         guard let numbers, numbers.isFinished else { return nil }

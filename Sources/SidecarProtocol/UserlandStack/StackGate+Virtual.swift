@@ -33,7 +33,7 @@ extension StackGate {
         _ segment: TCPSegment, _ packet: IPv4Packet, in frame: RawSpan, at now: MonotonicTime,
         effects: inout [Effect]
     ) {
-        guard configuration.datapath == .slirp, StackNetwork.isDialled(packet.destination),
+        guard configuration.datapath == .slirp, meshRange.isDialled(packet.destination),
             packet.destination != configuration.own
         else { return refuse(segment, packet, effects: &effects) }
         let flow = StackFlow(
@@ -155,7 +155,7 @@ extension StackGate {
     mutating func receiveVirtual(
         _ datagram: UDPDatagram, _ packet: IPv4Packet, in frame: RawSpan, effects: inout [Effect]
     ) {
-        guard configuration.datapath == .slirp, StackNetwork.isDialled(packet.destination),
+        guard configuration.datapath == .slirp, meshRange.isDialled(packet.destination),
             packet.destination != configuration.own
         else { return prohibit(packet, in: frame, .port, effects: &effects) }
         let tuple = FourTuple(
@@ -166,14 +166,14 @@ extension StackGate {
 
     /// A datagram for the workload. Only virtual addresses speak to it, and only to itself.
     package mutating func deliver(_ tuple: FourTuple, _ data: [UInt8], effects: inout [Effect]) {
-        guard StackNetwork.contains(tuple.source.address), tuple.destination.address == configuration.own
+        guard meshRange.contains(tuple.source.address), tuple.destination.address == configuration.own
         else { return }
         for frame in writer.datagram(tuple, data) { effects.append(.transmit(frame)) }
     }
 
     /// The datagram of `tuple` (the workload's end first) found nobody.
     package mutating func unreachable(_ tuple: FourTuple, effects: inout [Effect]) {
-        guard StackNetwork.contains(tuple.destination.address), tuple.source.address == configuration.own
+        guard meshRange.contains(tuple.destination.address), tuple.source.address == configuration.own
         else { return }
         effects.append(.transmit(writer.portUnreachable(tuple)))
     }

@@ -88,6 +88,7 @@ package struct StackGate: Sendable {
     }
 
     let configuration: Configuration
+    let meshRange: MeshRange
     var writer: FrameWriter
     package internal(set) var counters = StackCounters()
     /// Counters that the sidecar was told of, and when.
@@ -126,7 +127,8 @@ package struct StackGate: Sendable {
 
     package init(_ configuration: Configuration) {
         self.configuration = configuration
-        writer = FrameWriter(workload: configuration.hardware)
+        meshRange = MeshRange(containing: configuration.own.number)
+        writer = FrameWriter(workload: configuration.hardware, range: meshRange)
     }
 
     /// What libslirp must hear first: it learns the workload's addresses from it.
@@ -182,7 +184,7 @@ package struct StackGate: Sendable {
             counters.spoofed &+= 1
             return
         }
-        guard packet.isRequest, StackNetwork.contains(packet.target), packet.target != configuration.own
+        guard packet.isRequest, meshRange.contains(packet.target), packet.target != configuration.own
         else { return }
         effects.append(.transmit(writer.answer(to: packet)))
     }
@@ -190,12 +192,15 @@ package struct StackGate: Sendable {
     private mutating func receive(
         _ packet: IPv4Packet, in frame: RawSpan, at now: MonotonicTime, effects: inout [Effect]
     ) {
-        guard packet.hardwareSource == configuration.hardware, packet.source == configuration.own else {
+        // Relayed multicast has the address of its sender in the local network.
+        guard packet.hardwareSource == configuration.hardware,
+            packet.source == configuration.own || packet.destination.number >= 0xE000_0000
+        else {
             counters.spoofed &+= 1
             return
         }
         // Multicast and broadcast have another hardware address, or a destination in 224/3.
-        guard packet.hardwareDestination == StackNetwork.gatewayHardware, packet.timeToLive > 0,
+        guard packet.hardwareDestination == meshRange.gatewayHardware, packet.timeToLive > 0,
             packet.destination.number < 0xE000_0000
         else {
             counters.unserved &+= 1
@@ -207,7 +212,7 @@ package struct StackGate: Sendable {
                 counters.malformed &+= 1
                 return
             }
-            if StackNetwork.contains(packet.destination) {
+            if meshRange.contains(packet.destination) {
                 receiveVirtual(segment, packet, in: frame, at: now, effects: &effects)
             } else {
                 receiveEgress(segment, packet, at: now, effects: &effects)
@@ -217,7 +222,7 @@ package struct StackGate: Sendable {
                 counters.malformed &+= 1
                 return
             }
-            if StackNetwork.contains(packet.destination) {
+            if meshRange.contains(packet.destination) {
                 receiveVirtual(datagram, packet, in: frame, effects: &effects)
             } else {
                 receiveEgress(datagram, packet, in: frame, at: now, effects: &effects)
@@ -237,8 +242,8 @@ package struct StackGate: Sendable {
             return
         }
         let isOurs =
-            packet.destination == StackNetwork.gateway
-            || configuration.datapath == .slirp && StackNetwork.isDialled(packet.destination)
+            packet.destination == meshRange.gateway
+            || configuration.datapath == .slirp && meshRange.isDialled(packet.destination)
         if isOurs, message.type == ICMPMessage.echoRequest {
             effects.append(.transmit(writer.echoReply(to: message, of: packet, in: frame)))
         } else {
@@ -254,7 +259,7 @@ package struct StackGate: Sendable {
         counters.refused &+= 1
         effects.append(
             .transmit(
-                writer.unreachable(code, answering: packet, in: frame, from: StackNetwork.gateway)))
+                writer.unreachable(code, answering: packet, in: frame, from: meshRange.gateway)))
     }
 
     mutating func refuse(_ segment: TCPSegment, _ packet: IPv4Packet, effects: inout [Effect]) {
@@ -276,7 +281,7 @@ package struct StackGate: Sendable {
     ) -> StackQuestionID? {
         socketCount += 1
         guard let flow, flow.flowProtocol == .tcp else { return nil }
-        if StackNetwork.contains(flow.destination.address) {
+        if meshRange.contains(flow.destination.address) {
             guard let opening = openings.removeValue(forKey: flow) else { return nil }
             connections[flow] = Connection(numbers: opening.numbers)
             return opening.id

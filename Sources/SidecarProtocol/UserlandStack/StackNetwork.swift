@@ -1,25 +1,8 @@
-// The virtual network that the userland stack stands for: 198.18.0.0/15.
+// The virtual network that the userland stack stands for, and the addresses beyond it.
 
 package enum StackNetwork {
-    package static let gateway = IPv4Address(number: ReservedAddress.gateway)
-    /// libslirp wants a name server of its own; nothing is ever sent there.
-    package static let unusedNameServer = IPv4Address(number: ReservedAddress.unusedNameServer)
-    package static let nameService = IPv4Address(number: ReservedAddress.nameService)
-    package static let network = IPv4Address(number: ReservedAddress.network)
-    package static let mask = IPv4Address(number: ReservedAddress.networkMask)
     /// Above 21,885 libslirp, which doesn't scale its window, stops sending window updates.
     package static let transmissionUnit = 16_384
-    /// What libslirp writes as the source of its frames: 52:55, then the gateway's address.
-    package static let gatewayHardware = HardwareAddress(number: 0x5255_0000_0000 | UInt64(gateway.number))
-
-    package static func contains(_ address: IPv4Address) -> Bool {
-        address.number & mask.number == network.number
-    }
-
-    /// 198.18.0.0/16 without gateway and unused name server: what the workload dials peers by.
-    package static func isDialled(_ address: IPv4Address) -> Bool {
-        address.number >> 16 == network.number >> 16 && address != gateway && address != unusedNameServer
-    }
 }
 
 /// How far out of this host an address leads. Egress to `never` is refused whatever the allow-list says;

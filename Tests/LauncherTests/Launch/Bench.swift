@@ -129,6 +129,7 @@ final class Bench {
             "PATH": "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin", "HOME": path(""),
             "MESH_RUNTIME_DIR": path("run"), "MESH_STATE_DIR": path("state"),
             "MESH_CONFIG_DIR": path("config"), "MESH_CACHE_DIR": path("cache"),
+            "MESH_ADDRESSES": "198.18.0.0/15",
         ]
         variables["LD_LIBRARY_PATH"] = ProcessInfo.processInfo.environment["LD_LIBRARY_PATH"]
         return variables.merging(environment) { _, added in added }

@@ -93,7 +93,7 @@ extension LaunchTests {
             let finished = try bench.run(["--name", "web", "--dry-run", "--", "true"])
             #expect(finished.end == .exited(0))
             #expect(finished.lines.first == "workload    default/web")
-            #expect(finished.output.contains("W 198.18.0.0/16 via 169.254.77.1 onlink dev w0"))
+            #expect(finished.output.contains("W 198.18.0.0/16 via 169.254.77.1 onlink dev eth0"))
             #expect(bench.notes().isEmpty)
             bench.expectNoLeftovers()
         }

@@ -21,9 +21,9 @@ extension LaunchTests {
             let finished = try bench.script(
                 "ls /sys/class/net; ip route show default; ip route get 198.18.40.40",
                 options: ["--datapath", "slirp"])
-            #expect(finished.lines.prefix(2) == ["lo", "tap0"], "\(finished.errors)")
-            #expect(finished.output.contains("default via 198.18.0.1 dev tap0"))
-            #expect(finished.output.contains("198.18.40.40 via 198.18.0.1 dev tap0 src 198.18."))
+            #expect(finished.lines.prefix(2) == ["eth0", "lo"], "\(finished.errors)")
+            #expect(finished.output.contains("default via 198.18.0.1 dev eth0"))
+            #expect(finished.output.contains("198.18.40.40 via 198.18.0.1 dev eth0 src 198.18."))
             let network = try #require(bench.notes().first { ($0["message"] as? [Any])?.first as? Int == 2 })
             #expect((network["message"] as? [Any])?[1] as? String == "slirp")
             let descriptors = try #require(network["descriptors"] as? [String])
@@ -38,7 +38,7 @@ extension LaunchTests {
             let bench = try Bench(.root)
             let veth = try bench.start(["--", "ls", "/sys/class/net"], wrapper: DatapathTests.withoutTUN)
                 .finish()
-            #expect(veth.lines == ["lo", "w0"], "\(veth.errors)")
+            #expect(veth.lines == ["eth0", "lo"], "\(veth.errors)")
             let network = try #require(bench.notes().first { ($0["message"] as? [Any])?.first as? Int == 2 })
             #expect((network["message"] as? [Any])?[1] as? String == "veth")
             #expect((network["message"] as? [Any])?[2] as? Bool == false)
@@ -70,7 +70,7 @@ extension LaunchTests {
         func nested(caller: Caller) throws {
             let bench = try Bench(caller)
             let finished = try bench.start(
-                ["--", "/bin/sh", "-c", "id -u; ls /sys/class/net | grep -c w0"],
+                ["--", "/bin/sh", "-c", "id -u; ls /sys/class/net | grep -c eth0"],
                 wrapper: ["/usr/bin/unshare", "--user", "--map-root-user"]
             ).finish()
             #expect(finished.lines == ["0", "1"], "\(finished.errors)")

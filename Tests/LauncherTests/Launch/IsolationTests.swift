@@ -57,8 +57,8 @@ extension LaunchTests {
             let bench = try Bench(caller)
             let finished = try bench.script(
                 """
-                for change in 'link set w0 down' 'route del default' 'addr add 10.0.0.1/8 dev w0' \\
-                    'link del w0' 'link add d0 type dummy' 'rule add from all lookup 99'; do
+                for change in 'link set eth0 down' 'route del default' 'addr add 10.0.0.1/8 dev eth0' \\
+                    'link del eth0' 'link add d0 type dummy' 'rule add from all lookup 99'; do
                     ip $change 2>/dev/null && echo "allowed: $change"
                 done
                 python3 - <<'END'
@@ -97,7 +97,7 @@ extension LaunchTests {
                     probe.connect((target, 9)); print(probe.getsockname()[0] == own)
                 echo = socket.socket(socket.AF_INET, socket.SOCK_DGRAM, socket.IPPROTO_ICMP)
                 echo.settimeout(5)
-                echo.sendto(b"\\x08\\0\\0\\0\\0\\0\\0\\x01", ("198.18.40.40", 0)); print(len(echo.recv(100)) > 0)
+                echo.sendto(b"\\x08\\0\\0\\0\\0\\0\\0\\x01", ("198.18.0.53", 0)); print(len(echo.recv(100)) > 0)
                 print(socket.gethostbyname(socket.gethostname()))
                 """
             let finished = try bench.run(["--name", "shop/web", "--", "python3", "-c", script])

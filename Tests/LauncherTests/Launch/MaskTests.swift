@@ -118,9 +118,9 @@ extension LaunchTests {
         @Test("/sys shows the workload's devices and the host's control groups", arguments: Caller.possible)
         func devices(caller: Caller) throws {
             let bench = try Bench(caller)
-            let finished = try bench.script("ls /sys/class/net; ls /sys/fs/cgroup | head -1 | grep -c .")
-            #expect(finished.lines.contains("w0"))
-            #expect(!finished.lines.contains("eth0"))
+            let finished = try bench.script(
+                "ls /sys/class/net; cat /sys/class/net/eth0/ifindex; ls /sys/fs/cgroup | head -1 | grep -c .")
+            #expect(finished.lines.contains("eth0") && finished.lines.contains("10"), "not the host's eth0")
             let groups = (try? FileManager.default.contentsOfDirectory(atPath: "/sys/fs/cgroup")) ?? []
             #expect(finished.lines.last == (groups.isEmpty ? "0" : "1"))
         }

@@ -22,12 +22,13 @@ struct NetworkPlanTests {
         #expect(
             lines(.veth, hasTAP: true) == [
                 "W lo up", "M lo up", "M 169.254.77.1/32 on m0", "M m0 up", "M 198.18.42.7/32 dev m0",
-                "M local 198.18.0.0/16 dev lo", "W 198.18.42.7/16 on w0", "W w0 up",
-                "W 169.254.77.1/32 dev w0 src 198.18.42.7",
-                "W 198.18.0.0/16 via 169.254.77.1 onlink dev w0 src 198.18.42.7",
-                "W tap0 mtu 16384", "W 198.18.42.7/32 on tap0", "W tap0 up",
-                "W 198.18.0.1/32 dev tap0 src 198.18.42.7",
-                "W 0.0.0.0/0 via 198.18.0.1 onlink dev tap0 src 198.18.42.7",
+                "M local 198.18.0.0/16 dev lo", "W 198.18.42.7/16 on eth0", "W eth0 up",
+                "W 169.254.77.1/32 dev eth0 src 198.18.42.7",
+                "W 198.18.0.0/16 via 169.254.77.1 onlink dev eth0 src 198.18.42.7",
+                "W tap0 mtu 16384", "W tap0 up", "W 198.18.0.1/32 dev tap0 src 198.18.42.7",
+                "W 0.0.0.0/1 via 198.18.0.1 onlink dev tap0 src 198.18.42.7",
+                "W 128.0.0.0/1 via 198.18.0.1 onlink dev tap0 src 198.18.42.7",
+                "W 0.0.0.0/0 via 169.254.77.1 onlink dev eth0 src 198.18.42.7",
                 "W local 198.19.0.0/16 dev lo src 198.18.42.7",
             ])
     }
@@ -37,25 +38,25 @@ struct NetworkPlanTests {
         let plan = NetworkPlan(datapath: .veth, own: NetworkPlanTests.own, hasTAP: true)
         let routes = plan.steps.compactMap { if case .route(let route) = $0.step { route } else { nil } }
         #expect(
-            routes.first { $0.destination == NetworkPlan.virtualAddresses && $0.isLocal }?.isInMainTable
+            routes.first { "\($0.destination)" == "198.18.0.0/16" && $0.isLocal }?.isInMainTable
                 == true)
-        #expect(routes.first { $0.destination == NetworkPlan.localHalf }?.isInMainTable == false)
+        #expect(routes.first { "\($0.destination)" == "198.19.0.0/16" }?.isInMainTable == false)
     }
 
     @Test("without a TAP nothing leads out of the mesh")
     func vethAlone() {
         let steps = lines(.veth, hasTAP: false)
         #expect(!steps.contains { $0.contains("tap0") || $0.contains("0.0.0.0/0") })
-        #expect(steps.contains("W 198.18.0.0/16 via 169.254.77.1 onlink dev w0 src 198.18.42.7"))
+        #expect(steps.contains("W 198.18.0.0/16 via 169.254.77.1 onlink dev eth0 src 198.18.42.7"))
     }
 
     @Test("slirp has no mesh side")
     func slirp() {
         #expect(
             lines(.slirp, hasTAP: true) == [
-                "W lo up", "W tap0 mtu 16384", "W 198.18.42.7/32 on tap0", "W tap0 up",
-                "W 198.18.0.1/32 dev tap0 src 198.18.42.7",
-                "W 0.0.0.0/0 via 198.18.0.1 onlink dev tap0 src 198.18.42.7",
+                "W lo up", "W eth0 mtu 16384", "W 198.18.42.7/32 on eth0", "W eth0 up",
+                "W 198.18.0.1/32 dev eth0 src 198.18.42.7",
+                "W 0.0.0.0/0 via 198.18.0.1 onlink dev eth0 src 198.18.42.7",
                 "W local 198.19.0.0/16 dev lo src 198.18.42.7",
             ])
     }
@@ -68,8 +69,8 @@ struct NetworkPlanTests {
                 "M fe80::1/128 on m0",
                 "M fd11:2233:4455::2a07/128 dev m0",
                 "M local fd11:2233:4455::/49 dev lo",
-                "W fd11:2233:4455::2a07/128 on w0",
-                "W fd11:2233:4455::/49 via fe80::1 onlink dev w0",
+                "W fd11:2233:4455::2a07/128 on eth0",
+                "W fd11:2233:4455::/49 via fe80::1 onlink dev eth0",
                 "W local fd11:2233:4455:8000::/49 dev lo src fd11:2233:4455::2a07",
             ])
         #expect(!plan.steps.contains { $0.step.text.contains("fd11") })
@@ -86,10 +87,11 @@ struct NetworkPlanTests {
     func settings() {
         let mesh = NetworkPlan.settings(.mesh, pingGroups: 0...0).map { "\($0.path)=\($0.value)" }
         let workload = NetworkPlan.settings(.workload, pingGroups: 0...5).map { "\($0.path)=\($0.value)" }
-        #expect(mesh == ["net/ipv4/ip_forward=0"])
+        #expect(mesh == ["net/ipv4/ip_forward=0", "net/ipv4/tcp_tw_reuse=1"])
         #expect(
-            workload == mesh + [
-                "net/ipv4/ip_unprivileged_port_start=0", "net/ipv4/ping_group_range=0 5",
+            workload == [
+                "net/ipv4/ip_forward=0", "net/ipv4/ip_unprivileged_port_start=0",
+                "net/ipv4/ping_group_range=0 5",
             ])
     }
 }

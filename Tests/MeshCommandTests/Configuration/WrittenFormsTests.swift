@@ -139,7 +139,7 @@ import Testing
             ("calls: [\"http://web:8080/v1\"]", "says more than a host", "write web:8080"),
             ("accepts: [spiffe://else/ns/a/w/b]", "names the trust domain \"else\"", "namespace/name"),
             ("accepts: [spiffe://example.org/b]", "is not a workload's identity", "/ns/NAMESPACE/w/NAME"),
-            ("serves: [8000-8010]", "\"8000-8010\" is not a port", "list each port"),
+            ("serves: [8010-8000]", "\"8010-8000\" ends before it begins", "write 8000-8010"),
             ("accepts: [{from: a, ports: [80/tcp]}]", "\"80/tcp\" is not a port", "write 80 alone"),
             ("serves: [{port: 80/tcp, protocol: udp}]", "says both 80/tcp and protocol udp", "keep one"),
             ("workload2: ${NAME}", "no key \"workload2\"", "did you mean \"workload\"?"),

@@ -66,7 +66,7 @@ struct IPv6Tests {
             let script = """
                 nc -6 -d -w 20 server.mesh 7000; echo
                 nc -4 -d -w 20 server.mesh 7000; echo
-                ip -6 -o addr show dev w0 scope global | grep -o 'fd[0-9a-f:]*'
+                ip -6 -o addr show dev eth0 scope global | grep -o 'fd[0-9a-f:]*'
                 """
             let client = try await mesh.run("client", calls: ["server"], command: ["sh", "-c", script])
             let lines = client.output.split(separator: "\n").map(String.init)
@@ -156,7 +156,7 @@ struct IPv6Tests {
                 print("outside", meet("2001:db8::1", 80))
                 print("datagram", meet(address(server | 0xFFFF), 7000, 0, socket.SOCK_DGRAM))
                 # The mesh side's own address: nothing is behind it.
-                device = socket.if_nametoindex("w0")
+                device = socket.if_nametoindex("eth0")
                 gateway = [*range(1, 1025), 7000]
                 print("gateway", {meet("fe80::1", port, device) for port in gateway} & {"connected"})
                 """

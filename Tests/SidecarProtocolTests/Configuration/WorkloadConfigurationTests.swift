@@ -163,10 +163,13 @@ import Testing
             #expect(parts.count == count)
             #expect(try SidecarMessage(canonical: CBOR.array(parts + [.text("later")]).encoded()) == message)
         }
-        for message in [LauncherMessage.speaks(1), .kept("tcp 198.18.0.53:53"), .dials] {
+        for message in [LauncherMessage.speaks(1), .kept("tcp 198.18.0.53:53"), .dials, .packets] {
             #expect(try LauncherMessage(canonical: message.encoded()) == message)
         }
-        for message in [SidecarMessage.speaks(1), .keep("a"), .release("a"), .goOn(.max)] {
+        for message in [
+            SidecarMessage.speaks(1), .verdict(7, passes: true), .verdict(8, passes: false), .keep("a"),
+            .release("a"), .goOn(.max),
+        ] {
             #expect(try SidecarMessage(canonical: message.encoded()) == message)
         }
         let line = try Publication(parsing: "80:web:8080")

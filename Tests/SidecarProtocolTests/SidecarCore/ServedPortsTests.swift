@@ -34,7 +34,7 @@ import Testing
         #expect(try served([.any], [local, localDatagrams]) == ["161/udp", "8088/tcp"])
         let query = ProgramListener(ServicePort(32_768, .udp), isLocal: false)
         let last = ProgramListener(ServicePort(32_767, .udp), isLocal: false)
-        #expect(try served([.any], [local, query]) == ["8088/tcp"])
+        #expect(try served([.any], [local, query]) == ["8088/tcp", "32768/udp"])
         #expect(try served([.any], [local, last]) == ["32767/udp"])
         #expect(try served([.any, ServicePort(40_000, .udp)], [open]) == ["8086/tcp", "40000/udp"])
         // As in a container.
@@ -66,6 +66,25 @@ import Testing
         #expect(key.differs(file, read1))
         for text in ["80:", ":80", "80:0", "80:8080:1", "any:80", "80:8080/sctp"] {
             #expect(throws: ConfigurationError.self, "\(text)") { try read([text]) }
+        }
+    }
+
+    @Test("of a range, the ports that the program has open are served")
+    func ranges() throws {
+        let key = try #require(ConfigurationKey.named("serves"))
+        let names = ConfigurationNames(namespace: "default", trustDomain: nil)
+        var read = WorkloadConfiguration(workload: try WorkloadName(namespace: "default", name: "a"))
+        for text in ["50000-50100/udp", "7000-7000", "8000-8001"] { try key.read(text, names, &read) }
+        read.accepts = [.init(from: IdentityPattern(namespace: .any, name: .any), ports: [50_050])]
+        #expect(try WorkloadConfiguration(canonical: read.encoded()) == read && read.contradictions().isEmpty)
+        let datagrams = [49_999, 50_000, 50_100, 50_101, 8_000].map { ServicePort($0, .udp) }
+        let listeners = (datagrams + [ServicePort(8_001, .tcp)]).map { ProgramListener($0, isLocal: false) }
+        #expect(
+            read.served(of: listeners + [open]).map(\.description) == [
+                "7000/tcp", "8001/tcp", "50000/udp", "50100/udp",
+            ])
+        for text in ["2-1", "0-5", "1-65536", "1-2-3", "1-", "-1", "1-2/sctp", "1-2:3", "1--2"] {
+            #expect(throws: ConfigurationError.self, "\(text)") { try key.read(text, names, &read) }
         }
     }
 

@@ -74,13 +74,13 @@ struct FrameWriterTests {
 
     @Test("an echo reply returns identifier, number and data")
     func echo() throws {
-        let frame = SampleFrames(to: StackNetwork.gateway).icmp()
+        let frame = SampleFrames(to: MeshRange.original.gateway).icmp()
         let question = try #require(frame.ipv4)
         let message = try #require(frame.icmp)
         let answer = writer.echoReply(to: message, of: question, in: frame.span.bytes)
         let read = try #require(answer.ipv4)
         let reply = try #require(answer.icmp)
-        #expect(reply.type == 0 && read.source == StackNetwork.gateway)
+        #expect(reply.type == 0 && read.source == MeshRange.original.gateway)
         #expect(Array(answer[38...]) == Array(frame[38...]))
     }
 
@@ -90,7 +90,7 @@ struct FrameWriterTests {
         let question = try #require(frame.ipv4)
         let answer = writer.unreachable(
             .administrativelyProhibited, answering: question, in: frame.span.bytes,
-            from: StackNetwork.gateway)
+            from: MeshRange.original.gateway)
         let message = try #require(answer.icmp)
         #expect(message.type == 3 && message.code == 13)
         #expect(Array(answer[42..<42 + 84]) == Array(frame[14..<14 + 84]))

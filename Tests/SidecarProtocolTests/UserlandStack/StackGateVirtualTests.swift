@@ -164,8 +164,8 @@ struct StackGateVirtualTests {
         let bench = GateBench()
         let tuple = FourTuple(
             source: IPv4Endpoint(SampleFrames.own, 4000),
-            destination: IPv4Endpoint(StackNetwork.nameService, 53))
-        let query = SampleFrames(to: StackNetwork.nameService).udp(4000, 53, data: [1, 2, 3])
+            destination: IPv4Endpoint(IPv4Address(198, 18, 0, 53), 53))
+        let query = SampleFrames(to: IPv4Address(198, 18, 0, 53)).udp(4000, 53, data: [1, 2, 3])
         #expect(bench.receive(query) == [.report(.datagram(tuple, [1, 2, 3]))])
         bench.effects.removeAll()
         bench.gate.deliver(tuple.reversed, [9, 8], effects: &bench.effects)
@@ -194,7 +194,7 @@ struct StackGateVirtualTests {
         let slirp = GateBench(.slirp)
         let veth = GateBench(.veth)
         for (address, fromSlirp, fromVeth) in [
-            (StackNetwork.gateway, UInt8(0), UInt8(0)), (SampleFrames.peer, 0, 3),
+            (MeshRange.original.gateway, UInt8(0), UInt8(0)), (SampleFrames.peer, 0, 3),
             (IPv4Address(198, 19, 7, 8), 3, 3), (SampleFrames.outside, 3, 3),
         ] {
             let ping = SampleFrames(to: address).icmp()
@@ -217,7 +217,8 @@ struct StackGateVirtualTests {
     @Test(
         "addresses of the network that are nobody's refuse at once",
         arguments: [
-            StackNetwork.gateway, StackNetwork.unusedNameServer, IPv4Address(198, 19, 7, 8), SampleFrames.own,
+            MeshRange.original.gateway, MeshRange.original.unusedNameServer, IPv4Address(198, 19, 7, 8),
+            SampleFrames.own,
         ])
     func nobody(address: IPv4Address) {
         let bench = GateBench()

@@ -174,6 +174,7 @@ struct DatagramTests {
 
 /// What the tests look at; on the event loop only.
 final class DatagramState: DatagramOwner {
+    let callerPorts = CallerPorts { _ in false }
     let loop: any EventLoop
     let thread: NamespaceThread
     let link = RecordingLink()
@@ -257,7 +258,7 @@ struct DatagramFixture {
         try await run { state in
             let association = InboundAssociation(
                 FlowHandle(number: 1), routes: WorkloadRoutes(routes), loop: state.loop,
-                sockets: state.thread, owner: state)
+                sockets: state.thread, callerPorts: state.callerPorts, owner: state)
             state.inbound = association
             let isOpen = try association.open()
             #expect(isOpen)

@@ -1,0 +1,47 @@
+// The settings of the host's network that hold inside a workload, too. A new network namespace begins with the kernel's defaults.
+
+import SidecarProtocol
+
+struct HostSettings {
+    /// By their paths below /proc/sys/net.
+    var values: [String: String] = [:]
+
+    private static let portRange = "ipv4/ip_local_port_range"
+    private static let reuse = "ipv4/tcp_tw_reuse"
+    private static let waitingMaximum = "ipv4/tcp_max_tw_buckets"
+
+    /// The kernel itself passes on the sizes of buffers and the congestion control.
+    private static let paths = [
+        "core/somaxconn", portRange, "ipv4/ip_local_reserved_ports", "ipv4/ip_nonlocal_bind",
+        "ipv4/tcp_keepalive_time", "ipv4/tcp_keepalive_intvl", "ipv4/tcp_keepalive_probes",
+        "ipv4/tcp_fin_timeout",
+        "ipv4/tcp_max_syn_backlog", "ipv4/tcp_syn_retries", "ipv4/tcp_retries2", "ipv4/tcp_fastopen",
+        "ipv4/tcp_slow_start_after_idle", "ipv4/tcp_abort_on_overflow", reuse, waitingMaximum,
+    ]
+
+    /// Of the network namespace that the caller is in.
+    static func read() -> HostSettings {
+        var settings = HostSettings()
+        for path in paths {
+            let words = SmallFile.text("/proc/sys/net/" + path)?.split(whereSeparator: \.isWhitespace) ?? []
+            if !words.isEmpty { settings.values[path] = words.joined(separator: " ") }
+        }
+        return settings
+    }
+
+    /// A program that talks to its peers over the host's loopback uses a port again after a second, and so it does here.
+    func settings(on datapath: WorkloadConfiguration.Datapath) -> [NetworkPlan.Setting] {
+        var values = values
+        // 2 allows it on the loopback alone.
+        if values[HostSettings.reuse] == "2" { values[HostSettings.reuse] = "1" }
+        let ends = values[HostSettings.portRange]?.split(separator: " ").compactMap { Int($0) } ?? []
+        // That takes timestamps, which libslirp lacks. So connections in TIME_WAIT may have a quarter of the ports at most.
+        if datapath == .slirp, values[HostSettings.reuse] == "1", ends.count == 2 {
+            let allowed = values[HostSettings.waitingMaximum].flatMap { Int($0) } ?? .max
+            values[HostSettings.waitingMaximum] = "\(min(allowed, (ends[1] - ends[0]) / 4))"
+        }
+        return HostSettings.paths.compactMap { path in
+            values[path].map { NetworkPlan.Setting(path: "net/" + path, value: $0, isOptional: true) }
+        }
+    }
+}

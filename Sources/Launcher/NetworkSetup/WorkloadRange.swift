@@ -1,0 +1,72 @@
+// Finds out what `RangeChoice` decides by, and keeps its decision: STATE/addresses/NAMESPACE/NAME.
+
+import Glibc
+import SidecarProtocol
+
+enum WorkloadRange {
+    /// - Parameter keeps: false for a dry run.
+    static func choose(
+        _ configuration: WorkloadConfiguration, in paths: MeshPaths, keeps: Bool
+    ) throws(LaunchFailure) -> LaunchRanges {
+        let workload = configuration.workload
+        let folder = "\(paths.state)/addresses/\(workload.namespace)"
+        let file = "\(folder)/\(workload.name)"
+        var choice = RangeChoice(configuration)
+        // Before the file is read: a launch beside this one writes that first, and its records later.
+        choice.isEarlier = [paths.recordsFolder(workload), paths.stateDataFolder(workload)].contains(
+            where: Folders.exists)
+        choice.kept = SmallFile.text(file).flatMap {
+            try? MeshRange(parsing: String($0.prefix { !$0.isNewline }))
+        }
+        switch Folders.environment(LaunchRanges.variable) {
+        case nil: break
+        case LaunchRanges.earlier?: choice.isEarlier = true
+        case let text?:
+            do { choice.preset = try MeshRange(parsing: text) } catch {
+                throw LaunchFailure("\(LaunchRanges.variable): \(error)", fix: "")
+            }
+        }
+        choice.hostNetworks = ownNetworks() + routes(SmallFile.text("/proc/net/route") ?? "")
+        let ranges = choice.ranges
+        guard keeps, configuration.isNamed, ranges.own != choice.kept else { return ranges }
+        if let kept = choice.kept, configuration.network.addresses == .automatic {
+            StandardStreams.complain(
+                "\(workload) moves from \(kept) to \(ranges.own), since its egress leads to addresses in the former"
+            )
+        }
+        // A full disk doesn't stop a launch. Each launch has a new file of its own, since several may begin at once.
+        let new = "\(file).\(getpid())"
+        for path in [paths.state + "/addresses", folder] { mkdir(path, 0o700) }
+        if (try? SmallFile.make(new, Array("\(ranges.own)\n".utf8))) == nil || rename(new, file) != 0 {
+            unlink(new)
+        }
+        return ranges
+    }
+
+    /// Routes that are wider than any private network lead to the internet, as the two halves of a VPN do.
+    static func routes(_ table: String) -> [IPNetwork] {
+        table.split(separator: "\n").compactMap { line in
+            let columns = line.split(whereSeparator: \.isWhitespace)
+            guard columns.count > 7, let address = UInt32(columns[1], radix: 16),
+                let mask = UInt32(columns[7], radix: 16), mask.nonzeroBitCount >= 8
+            else { return nil }
+            return IPNetwork(IPAddress(v4: UInt32(bigEndian: address)), UInt8(mask.nonzeroBitCount))
+        }
+    }
+
+    /// Their routes may stand in other tables, or be gone while a device is down.
+    private static func ownNetworks() -> [IPNetwork] {
+        var list: UnsafeMutablePointer<ifaddrs>?
+        guard getifaddrs(&list) == 0, let first = list else { return [] }
+        defer { freeifaddrs(first) }
+        func number(_ address: UnsafeMutablePointer<sockaddr>) -> UInt32 {
+            UInt32(bigEndian: UnsafeRawPointer(address).loadUnaligned(fromByteOffset: 4, as: UInt32.self))
+        }
+        return sequence(first: first) { $0.pointee.ifa_next }.compactMap { entry in
+            guard let address = entry.pointee.ifa_addr, address.pointee.sa_family == sa_family_t(AF_INET),
+                let mask = entry.pointee.ifa_netmask
+            else { return nil }
+            return IPNetwork(IPAddress(v4: number(address)), UInt8(number(mask).nonzeroBitCount))
+        }
+    }
+}

@@ -1,0 +1,236 @@
+// `lan: discover`: relays mDNS and SSDP between the workload and the private networks that the host is in.
+//
+// Theory of operation
+//
+//   workload ── packet socket in W ──▶ the host's address in place of its own ──▶ the group, on each network
+//   workload ◀── raw socket in W ───── with the sender's own address ◀─────────── the group, from each network
+//
+//   A search is answered at the port that it came from. So a search of the workload leaves by a socket of its own, whose answers go
+//   to the port that asked. A search from outside is shown to the workload as one of a stand-in, whose answers go to the asker.
+//
+//   Nothing passes from one network to another. A message that was just relayed isn't relayed back, since the host's sockets hear
+//   what they send, and the program may be a reflector.
+
+import CLinuxShims
+import Glibc
+import Logging
+import NIOCore
+import Primitives
+import SidecarProtocol
+import Transport
+
+final class DiscoveryRelay {
+    private struct Network: Hashable {
+        /// The host's own address in it, and its prefix.
+        var addresses: IPNetwork
+        var device: Int32
+    }
+
+    private struct Membership: Hashable {
+        var network: Network
+        var group: DiscoveryGroup
+    }
+
+    private unowned let driver: Driver
+    private let own: IPAddress
+    private let raw: Int32
+    private var watch: DiscoverySocket?
+    private var members: [Membership: DiscoverySocket] = [:]
+    /// By the endpoint that a search came from, the workload's or a neighbour's.
+    private var searches: [Endpoint: DiscoverySocket] = [:]
+    /// When messages went out, as the host's sockets hear them, or came in; by their hashes.
+    private var echoes: [Int: MonotonicTime] = [:]
+    private var arrivals: [Int: MonotonicTime] = [:]
+    private var last: (datagram: DiscoveryDatagram, time: MonotonicTime)?
+    private var outward = Allowance(burst: 200, perSecond: 50)
+    private var inward = Allowance(burst: 1_000, perSecond: 500)
+    private var complaints: Set<String> = []
+
+    private static let searchesMaximum = 64
+    private static let searchLife = MonotonicTime.Span.seconds(10)
+    private static let echoSpan = MonotonicTime.Span.milliseconds(500)
+    /// A program that sends by each of its devices does so at once.
+    private static let twinSpan = MonotonicTime.Span.milliseconds(10)
+
+    init(_ driver: Driver, own: IPAddress) throws(SystemError) {
+        (self.driver, self.own) = (driver, own)
+        raw = try driver.sockets.take(SocketKind(place: .workload, use: .errors))
+        SocketOption.set(raw, Int32(IPPROTO_IP), IP_HDRINCL)
+        watch = try DiscoverySocket(
+            try driver.sockets.take(SocketKind(place: .workload, use: .packets)), events: driver.socketEvents,
+            prepare: { mesh_watch_multicast($0, own.v4 ?? 0) == 0 },
+            received: { [unowned self] packet, _ in DiscoveryDatagram(packet: packet).map(sent) })
+        review()
+    }
+
+    private var now: MonotonicTime { Now.current().monotonic }
+
+    // MARK: From the workload
+
+    private func sent(_ datagram: DiscoveryDatagram) {
+        guard let group = DiscoveryGroup(datagram.destination), driver.core.mayLeave else { return }
+        if let last, last.datagram == datagram, now - last.time < DiscoveryRelay.twinSpan { return }
+        last = (datagram, now)
+        let isSearch = group.isAnsweredDirectly(datagram.data, fromPort: datagram.source.port)
+        guard isSearch || !isRecent(arrivals[datagram.data.hashValue]), outward.take(at: now) else { return }
+        let search = isSearch ? search(of: datagram.source) : nil
+        for (membership, member) in members where membership.group == group {
+            guard let socket = isSearch ? search : member else { return }
+            let data = group.rewritten(datagram.data, own: own, as: membership.network.addresses.address)
+            echoes[DiscoveryRelay.hash(data, RawSocket.localEndpoint(of: socket.descriptor)?.port)] = now
+            _ = mesh_send_multicast_by(socket.descriptor, membership.network.device, group == .mdns ? 255 : 2)
+            DiscoverySocket.send(data, by: socket.descriptor, to: group.endpoint)
+        }
+    }
+
+    /// The socket of the host by which this port of the workload searches.
+    private func search(of asker: Endpoint) -> DiscoverySocket? {
+        socket(for: asker) { () throws(SystemError) in
+            try DiscoverySocket(
+                DiscoverySocket.ofHost(), events: driver.socketEvents,
+                prepare: { RawSocket.bind($0, to: Endpoint(IPAddress(v4: 0), 0)) == 0 },
+                received: { [unowned self] data, sender in
+                    guard let sender,
+                        members.keys.contains(where: { $0.network.addresses.contains(sender.address) }),
+                        driver.core.mayLeave, inward.take(at: now)
+                    else { return }
+                    deliver(DiscoveryDatagram(source: sender, destination: asker, data: data))
+                })
+        }
+    }
+
+    // MARK: From the networks
+
+    private func heard(_ data: [UInt8], from sender: Endpoint?, as membership: Membership) {
+        let (group, addresses) = (membership.group, membership.network.addresses)
+        guard var sender, addresses.contains(sender.address), driver.core.mayLeave else { return }
+        let isEcho =
+            sender.address == addresses.address && isRecent(echoes[DiscoveryRelay.hash(data, sender.port)])
+        guard !isEcho, inward.take(at: now) else { return }
+        if group.isAnsweredDirectly(data, fromPort: sender.port) {
+            guard let socket = standIn(for: sender, as: membership),
+                let local = RawSocket.localEndpoint(of: socket.descriptor)
+            else { return }
+            sender = local
+        } else {
+            arrivals[data.hashValue] = now
+        }
+        // The program may have joined the group on either of its devices.
+        for device in driver.network?.datapath == .veth ? [0, WorkloadDevice.index] : [0] {
+            _ = mesh_send_multicast_by(raw, device, 255)
+            deliver(DiscoveryDatagram(source: sender, destination: group.endpoint, data: data))
+        }
+    }
+
+    /// The socket in W that takes the workload's answers for this neighbour.
+    private func standIn(for asker: Endpoint, as membership: Membership) -> DiscoverySocket? {
+        socket(for: asker) { () throws(SystemError) in
+            try DiscoverySocket(
+                try driver.sockets.take(SocketKind(place: .workload, use: .datagrams)),
+                events: driver.socketEvents,
+                prepare: {
+                    RawSocket.bind($0, to: Endpoint(driver.standIns.address(for: asker.address), 0)) == 0
+                },
+                received: { [unowned self] data, _ in
+                    guard let member = members[membership], driver.core.mayLeave, outward.take(at: now) else {
+                        return
+                    }
+                    let answer = membership.group.rewritten(
+                        data, own: own, as: membership.network.addresses.address)
+                    DiscoverySocket.send(answer, by: member.descriptor, to: asker)
+                })
+        }
+    }
+
+    private func deliver(_ datagram: DiscoveryDatagram) {
+        DiscoverySocket.send(datagram.packet, by: raw, to: Endpoint(datagram.destination.address, 0))
+    }
+
+    // MARK: Sockets
+
+    /// Where there are too many, the one that has been idle for longest gives way.
+    private func socket(for asker: Endpoint, make: () throws(SystemError) -> DiscoverySocket)
+        -> DiscoverySocket?
+    {
+        if searches[asker] == nil {
+            if searches.count >= DiscoveryRelay.searchesMaximum,
+                let oldest = searches.min(by: { $0.value.lastUse < $1.value.lastUse })
+            {
+                searches.removeValue(forKey: oldest.key)?.close()
+            }
+            do { searches[asker] = try make() } catch { complain("a search isn't relayed: \(error)") }
+        }
+        searches[asker]?.lastUse = now
+        return searches[asker]
+    }
+
+    /// Follows the host's networks, and forgets what is over.
+    private func review() {
+        let wanted = DiscoveryRelay.networks().flatMap { network in
+            DiscoveryGroup.allCases.map { Membership(network: network, group: $0) }
+        }
+        for membership in members.keys where !wanted.contains(membership) {
+            members.removeValue(forKey: membership)?.close()
+        }
+        for membership in wanted where members[membership] == nil {
+            do { members[membership] = try join(membership) } catch {
+                complain(
+                    "\(membership.group.endpoint) isn't relayed at \(membership.network.addresses): \(error)")
+            }
+        }
+        if wanted.isEmpty { complain("the host is in no private network with multicast") }
+        for (asker, socket) in searches where now - socket.lastUse >= DiscoveryRelay.searchLife {
+            searches.removeValue(forKey: asker)?.close()
+        }
+        (echoes, arrivals) = (echoes.filter { isRecent($0.value) }, arrivals.filter { isRecent($0.value) })
+        driver.socketEvents.later(.seconds(5)) { [weak self] in self?.review() }
+    }
+
+    /// It is bound to the group, and so leaves the host's own daemons their unicast.
+    private func join(_ membership: Membership) throws(SystemError) -> DiscoverySocket {
+        let group = membership.group.endpoint
+        return try DiscoverySocket(
+            DiscoverySocket.ofHost(), events: driver.socketEvents,
+            prepare: {
+                SocketOption.set($0, SOL_SOCKET, SO_REUSEADDR)
+                return RawSocket.bind($0, to: group) == 0
+                    && mesh_join_group($0, group.address.v4 ?? 0, membership.network.device) == 0
+            }, received: { [unowned self] in heard($0, from: $1, as: membership) })
+    }
+
+    /// One for each device that has a private address and multicast.
+    private static func networks() -> [Network] {
+        var found: [Network] = []
+        for device in (try? System.enumerateDevices()) ?? [] where device.multicastSupported {
+            guard let address = device.address.flatMap({ Endpoint($0)?.address }), let number = address.v4,
+                AddressReach(IPv4Address(number: number)) == .inward,
+                let mask = device.netmask.flatMap({ Endpoint($0)?.address.v4 }),
+                !found.contains(where: { $0.device == device.interfaceIndex })
+            else { continue }
+            found.append(
+                Network(
+                    addresses: IPNetwork(address, UInt8(mask.nonzeroBitCount)),
+                    device: Int32(device.interfaceIndex)))
+        }
+        return found
+    }
+
+    private static func hash(_ data: [UInt8], _ port: UInt16?) -> Int { data.hashValue ^ Int(port ?? 0) }
+
+    private func isRecent(_ time: MonotonicTime?) -> Bool {
+        time.map { now - $0 < DiscoveryRelay.echoSpan } ?? false
+    }
+
+    private func complain(_ text: String) {
+        if complaints.insert(text).inserted { driver.logger.warning("lan: discover: \(text)") }
+    }
+}
+
+extension Driver {
+    func startDiscovery() {
+        guard core.configuration.network.discovers, network != nil, let own = core.ownAddress else { return }
+        do { discovery = try DiscoveryRelay(self, own: own) } catch {
+            logger.error("lan: discover has no effect: \(error)")
+        }
+    }
+}

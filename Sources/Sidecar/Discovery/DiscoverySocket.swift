@@ -1,0 +1,63 @@
+// A socket of the relay for mDNS and SSDP, on the event loop.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SidecarProtocol
+import Transport
+
+final class DiscoverySocket: SocketUser {
+    let descriptor: Int32
+    var lastUse = Now.current().monotonic
+    private let events: SocketEvents
+    /// The sender is nil for a packet socket.
+    private let received: ([UInt8], Endpoint?) -> Void
+    private var isOpen = true
+
+    private static let batch = 32
+
+    /// - Parameters:
+    ///   - descriptor: non-blocking, and this object's from now on.
+    ///   - prepare: false, with errno, where the socket can't be used.
+    init(
+        _ descriptor: Int32, events: SocketEvents, prepare: (Int32) -> Bool,
+        received: @escaping ([UInt8], Endpoint?) -> Void
+    ) throws(SystemError) {
+        (self.descriptor, self.events, self.received) = (descriptor, events, received)
+        guard descriptor >= 0 else { throw SystemError("socket for discovery") }
+        guard prepare(descriptor), events.watchAll(SocketEvents.input, of: descriptor, for: self) else {
+            let failure = SystemError("socket for discovery")
+            close()
+            throw failure
+        }
+    }
+
+    /// A blank UDP socket of the host's network.
+    static func ofHost() -> Int32 {
+        socket(AF_INET, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue), 0)
+    }
+
+    /// A datagram that finds no room is lost, as on a network.
+    static func send(_ data: [UInt8], by descriptor: Int32, to receiver: Endpoint) {
+        _ = receiver.withSocketAddress { sendto(descriptor, data, data.count, Int32(MSG_DONTWAIT), $0, $1) }
+    }
+
+    func ready(_ events: UInt32) {
+        var data = [UInt8](repeating: 0, count: DiscoveryDatagram.bytesMaximum + 1)
+        for _ in 0..<DiscoverySocket.batch where isOpen {
+            var address = sockaddr()
+            var size = socklen_t(MemoryLayout<sockaddr>.size)
+            let count = recvfrom(descriptor, &data, data.count, 0, &address, &size)
+            guard count >= 0 else { return }
+            if count < data.count {
+                received(Array(data[..<count]), withUnsafeBytes(of: address) { Endpoint(raw: $0) })
+            }
+        }
+    }
+
+    func close() {
+        isOpen = false
+        events.unwatch(descriptor)
+        Glibc.close(descriptor)
+    }
+}

@@ -1,0 +1,92 @@
+// The keys `addresses` and `lan`, and the ranges of ports in `serves`.
+
+import Primitives
+
+package struct NetworkSettings: Hashable, Sendable {
+    package enum Addresses: Hashable, Sendable {
+        case automatic
+        /// Also for a workload that had the original range.
+        case `private`
+        case range(MeshRange)
+    }
+
+    package var addresses = Addresses.automatic
+    /// Whether mDNS and SSDP are relayed.
+    package var discovers = false
+    /// The last port of each range of `serves`, by its first one. That stands in `serves`, so earlier releases serve it alone.
+    package var lastPorts: [ServicePort: UInt16] = [:]
+
+    package init() {}
+}
+
+extension NetworkSettings.Addresses {
+    init(parsing text: String) throws(ConfigurationError) {
+        switch text.lowercased() {
+        case "auto": self = .automatic
+        case "private": self = .private
+        default: self = .range(try MeshRange(parsing: text))
+        }
+    }
+
+    var spelling: String {
+        switch self {
+        case .automatic: "auto"
+        case .private: "private"
+        case .range(let range): range.description
+        }
+    }
+}
+
+extension ConfigurationKey {
+    static let network: [ConfigurationKey] = [
+        .single(
+            "addresses", \.network.addresses, .atNextStart,
+            Flag("--addresses", "RANGE", "auto, private or a /15: its addresses in the mesh"),
+            example: "172.30.0.0/15",
+            """
+            The range in which the program sees itself and its peers. With `auto` a new workload gets a private range that \
+            no network of the host and no line of `egress` covers, `10.198.0.0/15` as a rule, and keeps it. A workload of an \
+            earlier release keeps `198.18.0.0/15`, until `private` moves it.
+            """, value: { .text($0.spelling) },
+            read: { (text, _) throws(ConfigurationError) in try NetworkSettings.Addresses(parsing: text) }),
+        .single(
+            "lan", \.network.discovers, .atNextStart,
+            Flag("--lan", "WORD", "discover: relay mDNS and SSDP; or none", words: ["discover", "none"]),
+            example: "discover",
+            """
+            `discover` relays mDNS and SSDP between the program and the private networks that the host is in. Connections to \
+            the devices that it finds need `egress: [lan]`, and those from them `publish`.
+            """, value: { .text($0 ? "discover" : "none") },
+            read: { (text, _) throws(ConfigurationError) in
+                guard ["discover", "none"].contains(text.lowercased()) else {
+                    throw ConfigurationError(
+                        "lan \"\(text)\" isn't known",
+                        fix: "use discover or none; egress: [lan] allows connections")
+                }
+                return text.lowercased() == "discover"
+            }),
+    ]
+}
+
+// MARK: - Canonical form
+
+extension NetworkSettings {
+    /// Nil for the defaults.
+    var item: CBOR? {
+        guard self != NetworkSettings() else { return nil }
+        return .array([
+            .text(addresses.spelling), .bool(discovers), WorkloadConfiguration.item(of: lastPorts),
+        ])
+    }
+
+    init(_ item: CBOR?) throws(CBORError) {
+        guard let item else { return }
+        guard case .array(let parts) = item, parts.count >= 3, case .text(let text) = parts[0],
+            let addresses = try? Addresses(parsing: text), addresses.spelling == text,
+            case .bool(let discovers) = parts[1], case .array(let ranges) = parts[2]
+        else { throw .unexpected(field: "network") }
+        (self.addresses, self.discovers) = (addresses, discovers)
+        lastPorts = try WorkloadConfiguration.targets(ranges)
+        guard lastPorts.allSatisfy({ $0.key.port < $0.value }) else { throw .unexpected(field: "serves") }
+    }
+}

@@ -1,0 +1,42 @@
+import SeededInput
+import Testing
+
+@testable import SidecarProtocol
+
+@Suite("Relayed mDNS and SSDP")
+struct DiscoveryTests {
+    private static let own = IPAddress(v4: 0x0AC6_0102)
+    private static let host = IPAddress(v4: 0xC0A8_0107)
+    private static let record: [UInt8] = [0, 0, 1, 0x80, 1, 0, 0, 0, 120, 0, 4]
+
+    @Test("the workload's address becomes the host's in A records and URLs, and nowhere else")
+    func rewritten() {
+        let (own, host) = (Self.own, Self.host)
+        let text: [UInt8] = [0, 0, 16, 0, 1, 0, 0, 0, 120, 0, 4] + own.bytes
+        #expect(
+            DiscoveryGroup.mdns.rewritten(Self.record + own.bytes + text, own: own, as: host) == Self.record
+                + host.bytes + text)
+        let notice = DiscoveryGroup.ssdp.rewritten(
+            Array("http://10.198.1.2:80/ http://10.198.1.23/".utf8), own: own, as: host)
+        #expect(notice == Array("http://192.168.1.7:80/ http://10.198.1.23/".utf8))
+    }
+
+    @Test("a changed packet is read or refused")
+    func mutations() throws {
+        let datagram = DiscoveryDatagram(
+            source: Endpoint(Self.own, 5353), destination: DiscoveryGroup.mdns.endpoint,
+            data: Self.record + Self.own.bytes)
+        #expect(DiscoveryDatagram(packet: datagram.packet) == datagram)
+        let property: Mutations.Property = (
+            "discovery",
+            { bytes in
+                guard let read = DiscoveryDatagram(packet: bytes) else { return }
+                precondition(DiscoveryDatagram(packet: read.packet) == read)
+                precondition(
+                    DiscoveryGroup.mdns.rewritten(read.data, own: Self.own, as: Self.host).count
+                        == read.data.count)
+            }
+        )
+        try Mutations.check("discovery", of: [property], from: [datagram.packet])
+    }
+}
