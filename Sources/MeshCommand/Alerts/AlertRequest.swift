@@ -70,7 +70,7 @@ struct AlertRequest {
             lines = ["This trouble ended at \(end.shortText), after \(span)."]
         } else {
             let subject =
-                trouble.kind.isOfService ? "\(trouble.name) on \(trouble.host) " : "\(trouble.title): "
+                trouble.kind.isOfService ? "\(trouble.name) on \(trouble.host): " : "\(trouble.title): "
             let command =
                 switch trouble.kind {
                 case .hostLost: "mesh hosts"

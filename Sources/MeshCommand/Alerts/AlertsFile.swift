@@ -1,5 +1,6 @@
 // From a file with `alerts:` to its receivers, or to what is wrong with it. No message repeats an address or a password.
 
+import Applications
 import Glibc
 import Placement
 import Primitives
@@ -23,6 +24,21 @@ enum AlertsFile {
                 throw ConfigurationFailure(file: file, problems: [error])
             }
         }
+    }
+
+    static let advice =
+        "give them a file of their own, with \"mesh: 1\" and alerts: alone, and mesh apply that"
+
+    /// Compose passes over keys that begin with `x-`, and nobody would notice that no alerts come.
+    static func refuse(inCompose file: String) throws(ConfigurationFailure) {
+        let bytes = try ConfigurationSource.content(file, atMost: Limits.composeFileBytesMaximum)
+        guard bytes.contains("alerts:".utf8),
+            let root = try? ComposeDocument.read(bytes, ComposeSource(path: file, folder: "/")),
+            let found = root["x-mesh"]?["alerts"] ?? root["alerts"]
+        else { return }
+        let problem = ConfigurationProblem(
+            line: found.line, "alerts are the whole domain's, not a project's", fix: advice)
+        throw ConfigurationFailure(file: file, problems: [problem])
     }
 
     private static func receivers(_ bytes: [UInt8], _ reader: Reader) throws(ConfigurationProblem)

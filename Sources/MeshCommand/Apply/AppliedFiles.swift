@@ -70,6 +70,7 @@ struct AppliedFiles {
                     fix: "name a file, or begin one with \"mesh: 1\"", exitCode: 2)
             }
         }
+        for file in composed { try AlertsFile.refuse(inCompose: file) }
         if !composed.isEmpty {
             let project = try AppliedCompose(
                 composed, options ?? ComposeOptions(), trustDomain: trustDomain, place: place)

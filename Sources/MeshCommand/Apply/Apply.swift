@@ -68,7 +68,7 @@ struct Apply: Verb {
         var outcomes = KeptOutcomes()
         if diff { deployment.plan(&outcomes) } else { try deployment.carryOut(&outcomes) }
         let alertNotes = try applied.alerts?.carryOut(options.place, isTrial: diff, &outcomes) ?? []
-        let advice = !diff && deployment.isNew ? Comeback().advice : nil
+        let advice = !diff && (deployment.isNew || applied.alerts != nil) ? Comeback().advice : nil
         var answer = outcomes.answer(json: options.json)
         answer.warning =
             (invitation?.warning ?? "") + Apply.notes(applied)

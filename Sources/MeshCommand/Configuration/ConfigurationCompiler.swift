@@ -73,7 +73,7 @@ package struct ConfigurationCompiler {
         if let key = pairs.first(where: { $0.key.text == "alerts" })?.key {
             throw ConfigurationProblem(
                 line: key.line, "alerts are the whole domain's, not a workload's",
-                fix: "give them a file of their own, with \"mesh: 1\" and alerts: alone, and mesh apply that")
+                fix: AlertsFile.advice)
         }
         var values = try keyed(
             pairs, known: ConfigurationKey.all.map(\.name), what: "a config file")

@@ -1,6 +1,7 @@
 // The file in which a runner keeps its ledger, and tells `mesh` how the alerts stand. It holds no secret.
 
 import Primitives
+import SidecarProtocol
 
 package struct AlertStatus: Hashable, Sendable {
     package var ledger = AlertLedger()
@@ -35,4 +36,9 @@ package struct AlertStatus: Hashable, Sendable {
         troubles = parts[5].elements.compactMap(Trouble.init)
         failures = parts[6].members.compactMapValues(\.asText)
     }
+}
+
+extension MeshPaths {
+    /// A list of `Trouble`, in which the agent of the sites tells the runner of their certificates.
+    package var siteTroublesFile: String { alertsFolder + "/sites" }
 }

@@ -33,11 +33,7 @@ package struct Journal: Sendable {
             entry.time = lastTime + .milliseconds(1)
             entry.first = entry.time
         }
-        if entry.time + .seconds(1) > lastTime ?? entry.time
-            || entry.kind != HistoryEntry.Kind.refusal.rawValue
-        {
-            lastTime = entry.time
-        }
+        lastTime = entry.time
         if let (number, earlier) = repeated(by: entry) {
             (entry.first, entry.count) = (earlier.first, earlier.count + entry.count)
             remove(earlier, from: number)

@@ -81,8 +81,6 @@ struct Alerting {
         if isUnsaved, (try? OwnFile.replace(paths.alertSettingsFile, settings.encoded())) != nil {
             isUnsaved = false
         }
-        if (try? OwnFile.replace(paths.alertStatusFile, status.encoded(), isSynced: false)) != nil {
-            saved = status
-        }
+        if OwnFile.note(status.encoded(), in: paths.alertStatusFile) { saved = status }
     }
 }

@@ -39,7 +39,7 @@ struct DomainView {
             isComplete = isComplete && isHeard
             if isHeard, placing.placer.isAlive(host, at: now) {
                 view.living[host] = sheet.begun
-                view.troubles += placing.reports.heard[host]?.troubles ?? []
+                view.troubles += placing.reports.heard[host]?.troubles ?? DomainView.troubles(of: sheet)
                 continue
             }
             (view.silent[host], silent[host]) = (sheet.begun, silentSince[host] ?? now)
@@ -71,17 +71,26 @@ struct DomainView {
         return Trouble(.hostLost, on: sheet.host, "it doesn't answer; \(work)")
     }
 
-    /// The troubles of a silent host go on, but for a service that runs elsewhere by now.
+    /// Hosts of earlier releases report no troubles, but their status names the workloads that end again and again.
+    private static func troubles(of sheet: HostSheet) -> [Trouble] {
+        sheet.refusals.filter { $0.value.kind == .failing && !$0.key.isMeshOwn }.keys.sorted()
+            .map { Trouble(.restarting, "\($0)", on: sheet.host, "ends again and again") }
+    }
+
+    /// The troubles of a silent host go on. That of a service of the domain is over only once an instance serves: it may be on
+    /// its way to another host, or given up by all.
     private func isUnknown(_ trouble: Trouble, _ view: AlertLedger.View, _ placing: Placing) -> Bool {
-        guard trouble.kind != .hostLost, view.silent[trouble.host] != nil else { return false }
         guard trouble.kind.isOfService, let name = trouble.workload, placing.placer.wishes[name] != nil else {
-            return true
+            return trouble.kind != .hostLost && view.silent[trouble.host] != nil
         }
-        let isServedHere = placing.placer.sheet.claims.contains {
-            $0.key.workload == name && $0.value.standing == .ready
+        let isProved = placing.placer.allHosts.contains { sheet in
+            view.living[sheet.host] != nil
+                && sheet.claims.contains {
+                    $0.key.workload == name && [.ready, .completed].contains($0.value.standing)
+                        && !$0.value.isOnTrial
+                }
         }
-        return placing.works[name]?.isWanted == true && !isServedHere
-            && !placing.placer.isServedElsewhere(name)
+        return placing.works[name]?.isWanted == true && !isProved
     }
 
     private mutating func hasAllRecords(

@@ -45,7 +45,7 @@ struct ServiceTroubles {
         let restart = entry.wish.restart
         let startsAgain =
             restart == .always && !entry.wish.schedule.isSet || restart == .onFailure && !isClean
-        guard startsAgain || !isClean else { return }
+        guard startsAgain || !isClean && end != .unseen else { return }
         var ran = MonotonicTime.Span.seconds(0)
         if case .running(_, let since) = entry.phase { ran = now - since }
         begin(
@@ -70,7 +70,7 @@ struct ServiceTroubles {
         ends = ends.filter { now - $0.value < .seconds(3_600) }
         let isRelapse = ends.updateValue(now, forKey: name) != nil
         var watch = Watch(kind: kind, text: how, version: entry.placement.version)
-        if kind == .restarting, isRelapse || ran < .seconds(60) {
+        if kind == .restarting, isRelapse || ran < .seconds(12) {
             watch.calm = min(max(Limits.calmSpan, ran * 2), Limits.calmMaximum)
         }
         watches[name] = watch

@@ -31,6 +31,17 @@ enum OwnFile {
         if isSynced { sync(folder: String(path[..<(path.lastIndex(of: "/") ?? path.endIndex)])) }
     }
 
+    /// As `replace`, without waiting for the disk. On a full one it writes over the old content, whose last block may have room.
+    static func note(_ content: [UInt8], in path: String) -> Bool {
+        if (try? replace(path, content, isSynced: false)) != nil { return true }
+        let file = open(path, O_WRONLY | O_CLOEXEC | O_NOFOLLOW)
+        guard file >= 0 else { return false }
+        defer { close(file) }
+        var status = stat()
+        return fstat(file, &status) == 0 && content.count <= status.st_blocks * 512
+            && FileBytes.write(content, to: file) && ftruncate(file, off_t(content.count)) == 0
+    }
+
     /// A file's name is on the disk once its folder is.
     static func sync(folder path: String) {
         let folder = open(path, O_RDONLY | O_CLOEXEC)

@@ -69,8 +69,7 @@ struct HistoryFiles {
                 try OwnFile.makeFolder(paths.historyFolder)
                 try OwnFile.makeFolder(folder)
             }
-            try OwnFile.replace("\(folder)/\(number)", bytes, isSynced: false)
-            return true
+            return OwnFile.note(bytes, in: "\(folder)/\(number)")
         } catch { return false }
     }
 

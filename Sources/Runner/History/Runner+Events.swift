@@ -36,6 +36,8 @@ extension Runner {
     /// - Parameter said: its last line of output.
     func recordEnd(_ end: ProcessEnd, of slot: Slot, said: String = "") {
         guard let entry = keeper.kept[slot] else { return }
+        // They came before the end, and may be its cause.
+        recordRefusedCalls()
         let reason = entry.phase.process.flatMap { history.reasons.removeValue(forKey: $0) }
         var details = end.details
         if entry.phase.isEnding, entry.endsUnhealthy == nil {
@@ -50,6 +52,7 @@ extension Runner {
         }
         var (text, output) = (end.sentence, end.isClean ? "" : said)
         if case .notStarted(let why) = end { output = why }
+        if case .exceeded = end { output = "" }
         if let answer = entry.endsUnhealthy {
             (text, output, details["reason"]) = ("ended as unhealthy", answer, "unhealthy")
         }

@@ -97,7 +97,7 @@ extension Runner {
             now + (placing != nil || alerting.isOn ? Limits.troubleSpan : Limits.troubleSpan * 5)
         reviewManagers()
         for (trouble, isOver) in troubles.look(as: hostName, [own, placing].compactMap { $0 }, at: now) {
-            let text = isOver ? "resolved: \(trouble.title)" : trouble.text
+            let text = isOver ? "resolved: \(trouble.title)" : "\(trouble.title): \(trouble.text)"
             let name = trouble.workload == nil ? "" : trouble.name
             history.files.add(
                 HistoryEntry(
@@ -170,7 +170,7 @@ extension Runner {
         return waitid(P_PID, id_t(process), &info, WEXITED | WNOHANG | WNOWAIT) == 0
     }
 
-    private func recordRefusedCalls() {
+    func recordRefusedCalls() {
         let path = files.paths.refusedCallsFile
         guard access(path, F_OK) == 0, rename(path, path + ".taken") == 0 else { return }
         defer { unlink(path + ".taken") }
@@ -183,7 +183,8 @@ extension Runner {
                 let name = try? WorkloadName(namespace: parts[1], name: parts[2]), !name.isMeshOwn
             else { continue }
             record(
-                .refusal, Slot(name), "its sidecar reports", output: parts[3],
+                .refusal, Slot(name), "a call was refused",
+                output: String(parts[3].trimmingPrefix("refused ")),
                 at: WallTime(milliseconds: Int64(time)))
         }
     }

@@ -1,0 +1,91 @@
+import Placement
+import Primitives
+import SidecarProtocol
+import Testing
+
+@testable import MeshCommand
+
+@Suite("Files of alerts, and their messages")
+struct AlertsFileTests {
+    private func read(_ text: String) throws(ConfigurationFailure) -> [AlertReceiver] {
+        try AlertsFile.compile(Array(text.utf8), file: "a.yaml") {
+            $0 == "HOOK" ? "https://ntfy.sh/s3cret" : nil
+        }
+    }
+
+    private func request(_ entry: String) throws -> AlertRequest {
+        let time = WallTime(seconds: 1_800_000_000)
+        let incident = Incident(
+            origin: "a", number: 1, Trouble(.restarting, "shop/web", on: "b", "ended <@all>"), since: time)
+        let receiver = try #require(try read("mesh: 1\nalerts: [\(entry)]").first)
+        return AlertRequest(AlertMessage(incident, isEnd: false, to: receiver, from: "a"), at: time)
+    }
+
+    @Test("the form follows from the key or the server, however the file was saved")
+    func forms() throws {
+        let text = """
+            mesh: 1
+            alerts:
+              - ${HOOK}
+              - hook: https://hooks.slack.com/services/s3cret
+              - discord: http://ann:s3cret@[::1]:8080/x
+                for: shop/*
+              - mail: [a@example.com, b@example.com]
+                server: mail.example.com:465
+            """
+        let receivers = try read(text)
+        #expect(
+            receivers.map(\.label) == [
+                "ntfy at ntfy.sh", "slack at hooks.slack.com", "discord at [::1]:8080",
+                "mail to a@example.com, b@example.com",
+            ])
+        #expect(
+            receivers[3].address == "smtps://mail.example.com:465" && receivers[2].endpoint?.host == "::1")
+        #expect(
+            !receivers[2].wants(Trouble(.failed, "blog/web", on: "a", ""))
+                && receivers[2].wants(Trouble(.disk, on: "a", "")))
+        #expect(try read("\u{FEFF}" + text.replacing("\n", with: " \r\n")) == receivers)
+        #expect(try read("mesh: 1\nalerts: none").isEmpty && read("mesh: 1\nalerts: []").isEmpty)
+    }
+
+    @Test(
+        "a mistake is named, and no secret with it",
+        arguments: [
+            ("file:///s3cret", "no URL"), ("ntfy.sh/s3cret", "no URL"), ("'http://a:99999/s3cret'", "no URL"),
+            ("{slak: 'https://a/s3cret'}", "did you mean \"slack\""), ("'${NONE}'", "NONE isn't set"),
+            ("{mail: a@b, password: s3cret}", "needs a server"),
+            ("{mail: a@b, server: m, password: s3cret}", "user and password"),
+            ("{hook: 'https://a', token: \"s3cret\\nurl = x\"}", "several lines"),
+            ("{hook: 'https://a', only: lost}", "no kind"),
+            ("'https://a/s3cret', 'https://a/s3cret'", "more than once"),
+            (
+                (0...Limits.alertReceiversMaximum).map { "'https://a/\($0)'" }.joined(separator: ", "),
+                "more than 16"
+            ),
+        ])
+    func mistakes(entry: String, words: String) {
+        let failure = #expect(throws: ConfigurationFailure.self) { try read("mesh: 1\nalerts: [\(entry)]") }
+        #expect(
+            failure?.description.contains(words) == true && failure?.description.contains("s3cret") == false,
+            "\(failure?.description ?? "")")
+    }
+
+    @Test("Slack and Discord get their own forms, in which nobody is mentioned")
+    func chats() throws {
+        let slack = JSON(parsing: Array(try request("{slack: 'https://a'}").body.utf8))?["text"].text
+        #expect(slack?.hasPrefix("*Alert: shop/web is restarting*\nshop/web on b: ended &lt;@all&gt;") == true)
+        let discord = try #require(JSON(parsing: Array(try request("{discord: 'https://a'}").body.utf8)))
+        #expect(
+            discord["content"].text?.contains("mesh history shop/web") == true
+                && discord["allowed_mentions"]["parse"] == .list([]))
+    }
+
+    @Test("a mail's password needs TLS, and stays one value for curl")
+    func mail() throws {
+        let request = try request(#"{mail: a@b, server: "m:587", user: ann, password: 'x"\y'}"#)
+        #expect(
+            request.configuration.contains("ssl-reqd\n")
+                && request.configuration.contains(#"user = "ann:x\"\\y""#))
+        #expect(request.body.contains("Date: 15 Jan 2027 08:00:00 +0000\r\n"))
+    }
+}

@@ -1,0 +1,160 @@
+import Placement
+import Primitives
+import SeededInput
+import SidecarProtocol
+import Testing
+
+@Suite("The ledger of alerts")
+struct AlertLedgerTests {
+    static let hook = AlertReceiver(.hook, "http://hook/s3cret")
+    static let crash = Trouble(.restarting, "a/web", on: "c", "ended")
+
+    /// Three managers, and the messages that the hook has taken.
+    private struct World {
+        var ledgers = ["a": AlertLedger(), "b": AlertLedger(), "c": AlertLedger()]
+        var sent: [String] = []
+        var now = JournalTests.begin
+
+        /// Hosts that hear each other act for a while; the others are lost to them.
+        mutating func run(
+            _ part: [String], _ troubles: [Trouble] = [], reaching: Set<String> = ["a", "b", "c"]
+        ) {
+            for host in Array(repeating: part, count: 6).joined() {
+                var view = AlertLedger.View(host: host)
+                view.managers = part
+                for other in ledgers.keys.sorted() {
+                    if part.contains(other) { view.living[other] = 1 } else { view.silent[other] = 1 }
+                }
+                view.troubles = troubles + view.silent.keys.sorted().map { Trouble(.hostLost, on: $0, "") }
+                var ledger = ledgers[host] ?? AlertLedger()
+                for other in part { ledger.merge(ledgers[other] ?? AlertLedger()) }
+                now = now + .seconds(1)
+                ledger.review(view, for: [hook], at: now)
+                if let message = ledger.next(for: hook, view) {
+                    if reaching.contains(host) {
+                        sent.append("\(host): \(message.title)")
+                        ledger.delivered(message)
+                    } else {
+                        ledger.failed(message, view)
+                    }
+                }
+                ledgers[host] = ledger
+            }
+        }
+    }
+
+    @Test("a trouble is told once and its end once, also when the sender is lost in between and comes back")
+    func senderLost() {
+        var world = World()
+        world.run(["a", "b", "c"], [Self.crash])
+        world.run(["b", "c"], [Self.crash])
+        world.run(["b", "c"])
+        world.run(["a", "b", "c"])
+        #expect(
+            world.sent == [
+                "a: Alert: a/web is restarting", "b: Alert: host a is lost",
+                "b: Resolved: a/web is restarting",
+                "b: Resolved: host a is lost",
+            ])
+        #expect(world.ledgers.values.allSatisfy { $0.incidents.isEmpty })
+    }
+
+    @Test("messages wait for a hook that is down, and go by the host that reaches it")
+    func hookDown() {
+        var world = World()
+        world.run(["a", "b", "c"], [Self.crash], reaching: [])
+        world.run(["a", "b", "c"], reaching: [])
+        world.run(["a", "b", "c"], reaching: ["c"])
+        #expect(world.sent == ["c: Alert: a/web is restarting", "c: Resolved: a/web is restarting"])
+    }
+
+    @Test("a host that was cut off doesn't tell afterwards that the others were lost", arguments: ["a", "c"])
+    func cut(_ alone: String) {
+        var world = World()
+        world.run(["a", "b", "c"])
+        world.run([alone], reaching: [])
+        world.run(["a", "b", "c"].filter { $0 != alone })
+        world.run(["a", "b", "c"])
+        #expect(
+            world.sent.map { $0.dropFirst(3) } == [
+                "Alert: host \(alone) is lost", "Resolved: host \(alone) is lost",
+            ])
+    }
+
+    @Test("the ledger holds a limited number of incidents")
+    func limit() {
+        var (ledger, view) = (AlertLedger(), AlertLedger.View(host: "a"))
+        view.troubles = (0...Limits.incidentsMaximum).map { Trouble(.failed, "a/w\($0)", on: "a", "") }
+        ledger.review(view, for: [Self.hook], at: JournalTests.begin)
+        #expect(ledger.incidents.count == Limits.incidentsMaximum)
+    }
+
+    static func key(_ number: UInt8) -> SigningKeyPair {
+        SigningKeyPair(seed: [UInt8](repeating: number, count: 32))
+    }
+
+    @Test("a record counts only where a manager's key has signed it")
+    func records() throws {
+        let (root, key, now) = (Self.key(1), Self.key(2), JournalTests.begin)
+        let bundle = try IssuerDomain.localBundle(rootKey: root, at: now)
+        let trust = OrderTrust(bundle: bundle, revoked: [])
+        func certificate(_ names: IdentityPattern, by root: SigningKeyPair) throws -> Certificate {
+            try CertificateContents(
+                operating: .placement, in: bundle.trustDomain, key: key.publicKey, names: [names], on: nil,
+                at: now,
+                for: .seconds(60), serial: 1
+            ).signed(by: root)
+        }
+        #expect(ManagerKey(key, try certificate(.meshOwn, by: root), trust, at: now) == nil)
+        #expect(ManagerKey(key, try certificate(.everything, by: Self.key(3)), trust, at: now) == nil)
+        let manager = try #require(ManagerKey(key, try certificate(.everything, by: root), trust, at: now))
+        var settings = AlertSettings()
+        settings.receivers = [Self.hook]
+        var bytes = ManagerRecord.signed(
+            by: manager, on: "a", revision: 1, settings, AlertLedger(), for: [manager.seal.publicKey],
+            seed: [UInt8](repeating: 4, count: 32))
+        let record = try #require(ManagerRecord(canonical: bytes, trust, at: now))
+        #expect(
+            record.open(by: manager.seal)?.settings == settings
+                && record.open(by: ManagerSeal(of: root)) == nil)
+        #expect(
+            ManagerRecord(
+                canonical: bytes, OrderTrust(bundle: bundle, revoked: [key.publicKey.keyID]), at: now) == nil)
+        #expect(ManagerRecord(canonical: bytes, trust, at: now + .seconds(3_600)) == nil)
+        bytes[30] ^= 1
+        #expect(ManagerRecord(canonical: bytes, trust, at: now) == nil)
+    }
+}
+
+@Suite struct HistoryMutationTests {
+    private static let property: Mutations.Property = (
+        "history-and-alerts",
+        { bytes in
+            if var page = HistoryPage(canonical: bytes) {
+                page.open(by: ManagerSeal(of: AlertLedgerTests.key(1)))
+                var journal = Journal()
+                for entry in page.entries { journal.add(entry) }
+            }
+            _ = AlertSettings(canonical: bytes)?.receivers.map(\.label)
+            _ = (try? CBOR(canonical: bytes)).flatMap(HostReport.init)
+            guard var ledger = AlertStatus(canonical: bytes)?.ledger else { return }
+            ledger.merge(ledger)
+            ledger.review(AlertLedger.View(host: "a"), for: [AlertLedgerTests.hook], at: JournalTests.begin)
+        }
+    )
+
+    @Test("no damage to a page of history, a report or a ledger ends its reader")
+    func mutations() throws {
+        var (status, settings, view) = (AlertStatus(), AlertSettings(), AlertLedger.View(host: "a"))
+        (view.troubles, settings.receivers) = ([AlertLedgerTests.crash], [AlertLedgerTests.hook])
+        status.ledger.review(view, for: settings.receivers, at: JournalTests.begin)
+        let page = HistoryPage([JournalTests.entry("a/web", "ended", output: "why", after: 0)])
+        let reader = ManagerSeal(of: AlertLedgerTests.key(1)).publicKey
+        let seeds = [
+            page.shared(by: 1, for: [reader], seed: reader.bytes).encoded(), status.encoded(),
+            settings.encoded(),
+            HostReport(revision: 1, troubles: view.troubles).item.encoded(),
+        ]
+        try Mutations.check("history-and-alerts", of: [Self.property], from: seeds)
+    }
+}

@@ -1,0 +1,115 @@
+import Placement
+import Primitives
+import SidecarProtocol
+import Testing
+
+@Suite("A host's journal")
+struct JournalTests {
+    static let begin = WallTime(seconds: 1_800_000_000)
+
+    static func entry(
+        _ name: String, _ text: String, _ kind: HistoryEntry.Kind = .end, output: String = "",
+        after seconds: Int
+    ) -> HistoryEntry {
+        HistoryEntry(kind, name, text, output: output, at: begin + .seconds(UInt64(seconds)))
+    }
+
+    private func all(_ journal: Journal) -> [HistoryEntry] {
+        journal.pages.values.joined().sorted { $0.time < $1.time }
+    }
+
+    @Test("a crash loop is counted from its third end on, until a change or a long pause")
+    func repetitions() {
+        var journal = Journal()
+        for round in 0..<100 {
+            journal.add(Self.entry("a/web", "started", .start, after: round * 60))
+            journal.add(Self.entry("a/web", "ended", output: "try \(round)", after: round * 60))
+        }
+        let ends = all(journal).filter { $0.kind == "end" }
+        #expect(all(journal).count == 6 && ends.map(\.count) == [1, 1, 98] && ends.last?.output == "try 99")
+        journal.add(Self.entry("a/web", "changed", .change, after: 6_000))
+        journal.add(Self.entry("a/web", "ended", after: 6_001))
+        for night in 1...5 { journal.add(Self.entry("a/web", "ended", after: night * 86_400)) }
+        #expect(all(journal).count == 13)
+    }
+
+    @Test("a noisy workload stays within the size, and takes nothing from the others")
+    func size() {
+        var journal = Journal(seed: 77)
+        journal.add(Self.entry("a/db", "ended at night", after: 0))
+        let long = String(repeating: "x", count: Limits.historyTextBytesMaximum + 1)
+        for round in 1...600 {
+            journal.add(Self.entry("a/web", "\(round)" + long, output: long, after: round))
+        }
+        #expect(journal.pages.count == Limits.historyPagesMaximum)
+        #expect(
+            journal.pages.values.allSatisfy {
+                HistoryPage($0).encoded().count <= Limits.historyPageBytesMaximum
+            })
+        let kept = all(journal)
+        #expect(kept.count < 601 && kept.first?.name == "a/db" && kept.last?.text.hasPrefix("600x") == true)
+        #expect(kept.last?.output.utf8.count == Limits.historyTextBytesMaximum)
+    }
+
+    @Test("entries of more than five weeks ago make room before the journal grows")
+    func age() {
+        var journal = Journal()
+        for hour in stride(from: 0, to: 24 * 200, by: 6) {
+            journal.add(Self.entry("a/web", "ended", after: hour * 3_600))
+        }
+        #expect(journal.pages.count <= 2 && all(journal).count >= 35 * 4)
+    }
+
+    @Test("a host that was installed anew takes its former entries over once")
+    func absorption() {
+        var journal = Journal()
+        journal.add(Self.entry("a/web", "new", after: 9))
+        for _ in 0..<2 { journal.absorb([Self.entry("a/web", "old", after: 1)], of: 5) }
+        #expect(all(journal).map(\.text) == ["old", "new"])
+    }
+
+    @Test("last words of a shared page open for its readers alone")
+    func seal() throws {
+        let readers = (1...3).map { ManagerSeal(of: SigningKeyPair(seed: [UInt8](repeating: $0, count: 32))) }
+        let entries = [Self.entry("a/web", "ended", output: "hunter2", after: 0)]
+        let bytes = HistoryPage(entries)
+            .shared(by: 1, for: readers[..<2].map(\.publicKey), seed: [UInt8](repeating: 9, count: 32))
+            .encoded()
+        #expect(!String(decoding: bytes, as: UTF8.self).contains("hunter2"))
+        for (reader, output) in zip(readers, ["hunter2", "hunter2", ""]) {
+            var page = try #require(HistoryPage(canonical: bytes))
+            page.open(by: reader)
+            #expect(page.entries.map(\.output) == [output] && page.isSealed == output.isEmpty)
+        }
+    }
+
+    @Test("keys that lead out of the history's folder name no page")
+    func keys() {
+        #expect(HistoryPage.place(of: HistoryPage.key(of: "b", 127))?.number == 127)
+        for key in [
+            "history:../1", "history:b/128", "history:b/-1", "history:/1", "history:b/1/2", "sheet:b/1",
+        ] {
+            #expect(HistoryPage.place(of: key) == nil, "\(key)")
+        }
+    }
+
+    @Test("an order's entry names the change and its author, and no value")
+    func orders() throws {
+        var wish = Wish(
+            workload: try WorkloadName(namespace: "a", name: "web"), configuration: [], source: "/f",
+            folder: "/")
+        wish.compiled = WorkloadConfiguration(workload: wish.workload).encoded()
+        let first = PlacementOrder(
+            domain: nil, issuedAt: Self.begin, subject: .run(wish, isStopped: false, turn: 0))
+        func text(_ subject: PlacementOrder.Subject) -> String? {
+            let order = PlacementOrder(domain: nil, issuedAt: Self.begin, subject: subject)
+            return HistoryEntry(order, after: first, by: "ann", with: "mesh apply", at: Self.begin)?.text
+        }
+        #expect(text(first.subject) == nil)
+        #expect(text(.run(wish, isStopped: true, turn: 0)) == "stopped by ann (mesh apply)")
+        (wish.environment, wish.place.count) = (["KEY=hunter2"], .number(3))
+        #expect(
+            text(.run(wish, isStopped: false, turn: 0))
+                == "changed by ann (mesh apply): instances 1 → 3, its variables")
+    }
+}

@@ -1,0 +1,51 @@
+import Placement
+import Primitives
+import SidecarProtocol
+import Testing
+
+@testable import Runner
+
+@Suite("Troubles of a host")
+struct TroubleTests {
+    @Test(
+        "a crash loop is one trouble, which ends once the program has run for longer",
+        arguments: [0, 1, 10] as [UInt64])
+    func crashLoop(runsFor seconds: UInt64) throws {
+        let wish = try LoneHost.spec("web")
+        var (keeper, troubles, now, slot) = (
+            Keeper(), ServiceTroubles(), KeeperTests.begin, Slot(wish.workload)
+        )
+        _ = keeper.keep(wish, by: Keeper.Placement(.host, epoch: 1, version: 1), at: now)
+        func pass(_ seconds: UInt64) {
+            troubles.review(keeper, at: now)
+            now = now + .seconds(seconds)
+            troubles.review(keeper, at: now)
+        }
+        for round in 0..<5 {
+            keeper.started(slot, process: 7, at: now)
+            pass(seconds)
+            #expect(troubles.troubles(on: "a").map(\.kind) == (round == 0 ? [] : [.restarting]))
+            troubles.ended(try #require(keeper.kept[slot]), .killed(signal: 11), "ended", at: now)
+            _ = keeper.ended(slot, .killed(signal: 11), at: now)
+            pass(60)
+        }
+        keeper.started(slot, process: 7, at: now)
+        pass(max(6, seconds * 2))
+        #expect(troubles.troubles(on: "a").isEmpty)
+    }
+
+    @Test("a backup is late an hour after its time, or once it has failed")
+    func backups() throws {
+        var (settings, state) = (BackupSettings(), VolumeRecord.Backups())
+        try settings.schedule.read("@every 6h")
+        let made = WallTime(seconds: 1_800_000_000)
+        let limit = made + .seconds(6 * 3_600) + Limits.backupDelayMaximum
+        #expect(state.lateness(settings, appliedAt: made, at: made) == nil)
+        #expect(state.lateness(settings, appliedAt: made, at: limit) != nil)
+        state.time = UInt64(made.seconds)
+        #expect(state.lateness(settings, appliedAt: made, at: limit) == nil)
+        #expect(state.lateness(settings, appliedAt: made, at: limit + .seconds(1)) != nil)
+        state.trouble = "rest:https://ann:hunter2@host/"
+        #expect(state.lateness(settings, appliedAt: made, at: made)?.contains("hunter2") == false)
+    }
+}
