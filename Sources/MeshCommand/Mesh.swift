@@ -8,7 +8,9 @@ import Placement
 package enum MeshProcess {
     /// Runs the verb that the arguments name, and ends the process.
     package static func run() -> Never {
-        if CommandLine.arguments.dropFirst().elementsEqual([StateRelay.verb]) { StateRelay.run() }
+        if CommandLine.arguments.dropFirst().first == StateRelay.verb {
+            StateRelay.run(Array(CommandLine.arguments.dropFirst(2)))
+        }
         if CommandLine.arguments.count == 3, CommandLine.arguments[1] == BlobServer.verb {
             BlobServer.run(CommandLine.arguments[2])
         }

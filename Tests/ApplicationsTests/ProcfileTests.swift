@@ -40,13 +40,31 @@ import Testing
         #expect(throws: FileNote.self) { try Procfile.read("# nothing\n", variables: []) }
     }
 
+    @Test("a quote of a variable may span lines", arguments: ["\n", "\r\n"])
+    func longValues(_ end: String) {
+        let text = ["KEY=\"a", "b=", "c\"", "OPEN='x", "B='y'"].joined(separator: end)
+        #expect(VariablesFile.read(text) == ["KEY=a\nb=\nc", "OPEN='x", "B=y"])
+    }
+
+    @Test("a unit's variables are read as systemd does", arguments: ["\n", "\r\n"])
+    func environmentFile(_ end: String) {
+        let lines = [
+            "# A=0", #"ARGS="--one=1 \"#, #"  --two=2""#, #"B="a\nb\$" 'c\'"#, #"C = x\"#, "y # z  ", "words",
+            "export D='1", "2'", "E=",
+        ]
+        #expect(
+            EnvironmentFile.read(lines.joined(separator: end)) == [
+                "ARGS=--one=1   --two=2", #"B=a\nb$c\"#, "C=xy # z", "D=1\n2", "E=",
+            ])
+    }
+
     @Test("variables are read with their quotes")
     func variables() {
         let text = "A=1\n# no\nexport B = \"x \\\"y\\\"\\n\"\nC='a # b'\nD=\n=no\n"
         #expect(VariablesFile.read(text) == ["A=1", "B=x \"y\"\n", "C=a # b", "D="])
         let noted = "A=\"x\"  # note\nB='a # b' # c\nC=a # b\nD=\"x\"#y\nE=\"a\\\"b\" # c\n"
         #expect(
-            VariablesFile.read(noted, takesNotes: true) == [
+            VariablesFile.read(noted) == [
                 "A=x", "B=a # b", "C=a # b", "D=\"x\"#y", "E=a\"b",
             ])
     }

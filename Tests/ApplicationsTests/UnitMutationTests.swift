@@ -35,6 +35,8 @@ import Testing
             let text = String(decoding: bytes, as: UTF8.self)
             let lineCount = text.lines
                 .count
+            precondition(
+                (EnvironmentFile.read(text) + VariablesFile.read(text)).allSatisfy { $0.utf8.contains(61) })
             do throws(FileNote) {
                 if ServiceReader.isOne(text) {
                     let program = try ServiceReader.read(

@@ -1,32 +1,49 @@
-/// The words of a command that a file has as one text, by the rules of a POSIX shell for quotes and backslashes.
-package enum CommandWords {
+/// The words of a command that a file has as one text, as docker compose splits it. Unlike a shell it takes a backslash
+/// away in double quotes too, and reads `\n` and `\t` as a line end and a tab.
+package struct CommandWords {
+    package private(set) var words: [String] = []
+    /// The first of a shell's operators that stands outside of quotes, such as `;`. It is kept as plain text.
+    package private(set) var firstOperator: Unicode.Scalar?
+
     /// Nil where a quote is never closed.
-    package static func split(_ text: String) -> [String]? {
-        var words: [String] = []
+    package static func split(_ text: String) -> [String]? { CommandWords(text)?.words }
+
+    /// Nil where a quote is never closed.
+    package init?(_ text: String) {
         var word: String?
-        var quote: Character?
+        var quote: Unicode.Scalar?
+        // The closing letter of `$(…)` or of backticks, which stay one word with all their letters.
+        var closing: Unicode.Scalar?
         var isEscaped = false
-        for character in text {
+        func add(_ letter: Unicode.Scalar) {
+            if word == nil { word = "" }
+            word?.unicodeScalars.append(letter)
+        }
+        for letter in text.unicodeScalars {
             if isEscaped {
-                // In double quotes a backslash is only special before these.
-                if quote == "\"", !"\"\\$`\n".contains(character) { word = (word ?? "") + "\\" }
-                word = (word ?? "") + String(character)
+                add(letter == "n" ? "\n" : letter == "t" ? "\t" : letter)
                 isEscaped = false
-            } else if character == "\\", quote != "'" {
+            } else if letter == "\\", quote != "'" {
                 isEscaped = true
             } else if let open = quote {
-                if character == open { quote = nil } else { word = (word ?? "") + String(character) }
-            } else if character == "\"" || character == "'" {
-                quote = character
+                if letter == open { quote = nil } else { add(letter) }
+            } else if letter == "\"" || letter == "'", closing != ")" {
+                quote = letter
                 word = word ?? ""
-            } else if character.isWhitespace {
+            } else if closing != nil {
+                if letter == closing { closing = nil }
+                add(letter)
+            } else if " \t\r\n".unicodeScalars.contains(letter) {
                 if let done = word { words.append(done) }
                 word = nil
             } else {
-                word = (word ?? "") + String(character)
+                if letter == "`" { closing = letter }
+                if letter == "(", word?.utf8.last == UInt8(ascii: "$") { closing = ")" }
+                if firstOperator == nil, ";&|<>".unicodeScalars.contains(letter) { firstOperator = letter }
+                add(letter)
             }
         }
         guard quote == nil, !isEscaped else { return nil }
-        return words + (word.map { [$0] } ?? [])
+        if let word { words.append(word) }
     }
 }

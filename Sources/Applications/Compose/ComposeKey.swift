@@ -122,12 +122,13 @@ struct ComposeInspection {
 
     /// Keys whose mappings stand in a list.
     private static let lists: Set<String> = [
-        "include", "env_file", "volumes", "ports", "devices", "secrets", "configs",
+        "include", "env_file", "volumes", "ports", "devices", "secrets", "configs", "pre_start",
     ]
 
     /// A mapping, or each mapping of a list.
     private mutating func inspect(_ value: ComposeValue, by keys: [ComposeKey], at path: String) {
         let isList = if case .list = value.content { true } else { false }
+        guard value.items.contains(where: { !$0.entries.isEmpty }) else { return }
         let names = Set(keys.map(\.name))
         // Of `- 8080: 80` its reader says what is meant.
         for item in value.items where !(isList && item.isSplit(unless: names)) {
@@ -136,6 +137,8 @@ struct ComposeInspection {
     }
 
     mutating func append(_ finding: ComposeFinding) { findings.append(finding) }
+
+    mutating func append(_ more: [ComposeFinding]) { findings += more }
 
     mutating func drop(_ isWrong: (ComposeFinding) -> Bool) { findings.removeAll(where: isWrong) }
 

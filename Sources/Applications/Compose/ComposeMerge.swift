@@ -2,36 +2,45 @@
 //
 // Mappings are joined key by key, lists are put together, and any other value takes the earlier one's place. What
 // compose treats otherwise stands in the sets below.
+//
+// `!reset` and `!override` stay in a result until it is `settled`, since a service that extends another one also overrides
+// itself in earlier files.
 
 enum ComposeMerge {
     /// Lists of `NAME=value`, which may be mappings as well; by their path below a service or another section's entry.
     private static let pairs: [String: String] = [
-        "annotations": "=", "environment": "=", "labels": "=", "sysctls": "=", "extra_hosts": "=:",
+        "annotations": "=", "environment": "=", "labels": "=", "sysctls": "=",
         "depends_on": "", "networks": "", "models": "", "build.args": "=", "build.labels": "=",
         "build.additional_contexts": "=", "build.extra_hosts": "=:", "deploy.labels": "=",
     ]
-    /// Commands, whose words belong together.
+    /// Commands, whose words belong together. An empty value takes the earlier one away.
     private static let whole: Set<String> = ["command", "entrypoint", "healthcheck.test"]
 
     /// - Parameter path: as `services.web.ports`.
     static func merged(
         _ base: ComposeValue, _ over: ComposeValue, at path: [String] = []
     ) throws(FileNote) -> ComposeValue {
-        if over.joining == .override { return over }
-        if over.isNull { return base }
+        guard over.joining == .usual else { return over }
         let isService = path.first == "services" && path.count > 2
         let key = path.dropFirst(2).joined(separator: ".")
         if isService, whole.contains(key) { return over }
+        if over.isNull { return base }
+        if isService, path.count == 4, path[2] == "ulimits" { return over }
+        if isService, key == "extra_hosts" {
+            return over.with(.list(unique(try hosts(base) + hosts(over), key)))
+        }
         if path.count > 2, let separators = isService ? pairs[key] : key == "labels" ? "=" : nil {
             return try mappings(
-                base.with(.mapping(try base.pairs(separators: separators))),
-                over.with(.mapping(try over.pairs(separators: separators))), path)
+                try mapping(base, key, separators), try mapping(over, key, separators), path,
+                isDeep: separators.isEmpty)
         }
         if isService, key == "build" {
             return try mappings(built(base), built(over), path)
         }
         // Another driver has other options.
-        if isService, key == "logging", let driver = over["driver"]?.text, driver != base["driver"]?.text {
+        if isService, key == "logging", let driver = over["driver"]?.text,
+            driver != base["driver"]?.text ?? driver
+        {
             return over
         }
         switch (base.content, over.content) {
@@ -44,22 +53,90 @@ enum ComposeMerge {
         }
     }
 
+    /// - Parameter isDeep: whether the values of one key are joined; else the later one holds, even an empty one.
     private static func mappings(
-        _ base: ComposeValue, _ over: ComposeValue, _ path: [String]
+        _ base: ComposeValue, _ over: ComposeValue, _ path: [String], isDeep: Bool = true
     ) throws(FileNote) -> ComposeValue {
         var entries = base.entries
+        var positions = Dictionary(zip(entries.map(\.key), 0...)) { _, last in last }
         for entry in over.entries {
-            let index = entries.firstIndex { $0.key == entry.key }
-            if entry.value.joining == .reset {
-                if let index { entries.remove(at: index) }
-            } else if let index {
-                let value = try merged(entries[index].value, entry.value, at: path + [entry.key])
-                entries[index] = ComposeValue.Entry(key: entry.key, line: entry.line, value: value)
-            } else {
+            guard let index = positions[entry.key] else {
+                positions[entry.key] = entries.count
                 entries.append(entry)
+                continue
             }
+            let value =
+                isDeep ? try merged(entries[index].value, entry.value, at: path + [entry.key]) : entry.value
+            entries[index] = ComposeValue.Entry(key: entry.key, line: entry.line, value: value)
         }
         return over.with(.mapping(entries))
+    }
+
+    /// The long form of a list of pairs. A name in the list of `depends_on` says its condition, too.
+    private static func mapping(
+        _ value: ComposeValue, _ key: String, _ separators: String
+    ) throws(FileNote) -> ComposeValue {
+        var entries = try value.pairs(separators: separators)
+        if key == "depends_on", case .list = value.content {
+            entries = entries.map { entry in
+                let place = entry.value
+                let usual = place.implying([
+                    "condition": place.implying("service_started"), "required": place.implying("true"),
+                ])
+                return .init(key: entry.key, line: entry.line, value: usual)
+            }
+        }
+        return value.with(.mapping(entries))
+    }
+
+    /// `extra_hosts` as a list of `NAME=ADDRESS`.
+    private static func hosts(_ value: ComposeValue) throws(FileNote) -> [ComposeValue] {
+        var found: [ComposeValue] = []
+        for entry in try value.pairs(separators: "=:") where entry.value.joining != .reset {
+            for item in entry.value.items {
+                found.append(item.implying("\(entry.key)=\(try item.string("extra_hosts"))"))
+            }
+        }
+        return found
+    }
+
+    /// Adds an included project to those that were included before it, which hold where both define the same.
+    static func including(_ part: ComposeValue, in whole: ComposeValue) throws(FileNote) -> ComposeValue {
+        var whole = whole
+        for section in part.entries {
+            guard let known = whole[section.key], !known.isNull else {
+                whole = whole.setting(section.key, to: section.value)
+                continue
+            }
+            guard case .mapping = known.content else { continue }
+            let joined = try merged(section.value, known, at: [section.key])
+            let order = known.entries + section.value.entries.filter { known[$0.key] == nil }
+            whole = whole.setting(
+                section.key, to: joined.with(.mapping(order.compactMap { joined.entry(named: $0.key) })))
+        }
+        return whole
+    }
+
+    /// Without the values that are reset, and without tags.
+    static func settled(_ value: ComposeValue) -> ComposeValue {
+        guard hasTags(value) else { return value }
+        let content: ComposeValue.Content =
+            switch value.content {
+            case .null, .text: value.content
+            case .list(let items): .list(items.filter { $0.joining != .reset }.map(settled))
+            case .mapping(let entries):
+                .mapping(
+                    entries.filter { $0.value.joining != .reset }.map {
+                        .init(key: $0.key, line: $0.line, value: settled($0.value))
+                    })
+            }
+        return ComposeValue(content, source: value.source, line: value.line)
+    }
+
+    private static func hasTags(_ value: ComposeValue) -> Bool {
+        if value.joining != .usual { return true }
+        if case .list(let items) = value.content { return items.contains(where: hasTags) }
+        return value.entries.contains { hasTags($0.value) }
     }
 
     /// `build: FOLDER` is `build: {context: FOLDER}`.
@@ -71,7 +148,7 @@ enum ComposeMerge {
     // MARK: Lists
 
     /// The later of two entries that are for the same thing, in the place of the first.
-    private static func unique(_ items: [ComposeValue], _ key: String) -> [ComposeValue] {
+    static func unique(_ items: [ComposeValue], _ key: String) -> [ComposeValue] {
         var found: [ComposeValue] = []
         var places: [String: Int] = [:]
         for item in items {
@@ -94,7 +171,10 @@ enum ComposeMerge {
         switch key {
         case "volumes", "devices": return item["target"]?.text ?? item.text.map(target)
         case "tmpfs": return item.text.map { String($0.prefix { $0 != ":" }) }
-        case "secrets", "configs": return item["target"]?.text ?? item["source"]?.text ?? item.text
+        case "secrets", "configs":
+            let name = item["target"]?.text ?? item["source"]?.text ?? item.text
+            return name.map { $0.hasPrefix("/") ? $0 : (key == "secrets" ? "/run/secrets/" : "/") + $0 }
+        case "env_file": return (item["path"] ?? item).text.map { "\(item.source.folder) \($0)" }
         case "ports":
             guard item.text == nil else { return item.text }
             return ["host_ip", "published", "target", "protocol"].map { item[$0]?.text ?? "" }

@@ -4,24 +4,58 @@ import Primitives
 import SidecarProtocol
 
 struct ComposeNames {
+    /// A service as the others in its networks have it. It is made once, since each of them needs it.
+    final class Member {
+        let call: WorkloadConfiguration.Call
+        let accept: WorkloadConfiguration.Accept
+        /// Its name in the file, in lower case.
+        let key: String
+        /// That name, where it isn't its workload's: this is known in any letter case, and with _ for -.
+        let ownName: KnownName?
+        /// Its `container_name` and `hostname`, which have no network, and its aliases.
+        let others: [(name: KnownName, network: String?)]
+
+        init(_ service: ComposeValue.Entry, _ workload: WorkloadName) {
+            // A name that can't be asked for is no loss.
+            func known(_ name: String) -> KnownName? {
+                try? ConfigurationGrammar.knownName("\(name)=\(workload)", namespace: workload.namespace)
+            }
+            call = .init(target: workload, port: nil)
+            accept = .init(
+                from: IdentityPattern(namespace: .exactly(workload.namespace), name: .exactly(workload.name)),
+                ports: [])
+            key = service.key.lowercased()
+            ownName = MeshNames.dashed(key) == workload.name ? nil : known(service.key)
+            var names: [(String?, String?)] = ["container_name", "hostname"].map {
+                (service.value[$0]?.text, nil)
+            }
+            for network in service.value["networks"]?.entries ?? [] {
+                names += network.value["aliases"]?.items.map { ($0.text, network.key) } ?? []
+            }
+            others = names.compactMap { name, network in name.flatMap(known).map { ($0, network) } }
+        }
+    }
+
     /// The workload of each service that is chosen; none for one whose name is taken.
     private(set) var workloads: [String: WorkloadName] = [:]
     /// In the order of the file.
-    private let services: [ComposeValue.Entry]
+    private var members: [Member] = []
+    /// Positions in `members`: of each service, and of those in each network.
+    private var positions: [String: Int] = [:]
+    private var inNetwork: [String: [Int]] = [:]
     private var networks: [String: [String]] = [:]
     private var closed: Set<String> = []
     /// Those that the file names.
     let known: Set<String>
 
     init(_ project: ComposeProject, namespace: String) {
-        services = project.services
         let named = project.root["networks"]?.entries ?? []
         known = Set(named.map(\.key)).union(["default"])
         for network in named where (try? network.value["internal"]?.flag("internal")) == true {
             closed.insert(network.key)
         }
         var taken: Set<WorkloadName> = []
-        for service in services {
+        for service in project.services {
             var label = ProgramName.label(service.key)
             // That is where a program finds its state.
             if label == "state" { label = "state-service" }
@@ -31,6 +65,11 @@ struct ComposeNames {
             workloads[service.key] = name
             // A service whose networks can't be read is refused by its reader.
             networks[service.key] = (try? ComposeNames.networks(of: service.value)) ?? []
+            for network in Set(networks[service.key] ?? []) {
+                inNetwork[network, default: []].append(members.count)
+            }
+            positions[service.key] = members.count
+            members.append(Member(service, name))
         }
     }
 
@@ -45,42 +84,37 @@ struct ComposeNames {
         networks[service]?.contains { !closed.contains($0) } ?? false
     }
 
+    /// The number of services in its largest network.
+    func largestNetwork(of service: String) -> Int {
+        networks[service]?.map { inNetwork[$0]?.count ?? 0 }.max() ?? 0
+    }
+
     /// Those that share a network with it, in the order of the file.
-    func neighbours(of service: String) -> [ComposeValue.Entry] {
-        let own = Set(networks[service] ?? [])
-        return services.filter { other in
-            other.key != service && workloads[other.key] != nil
-                && networks[other.key]?.contains(where: own.contains) == true
+    func neighbours(of service: String) -> [Member] {
+        let lists = (networks[service] ?? []).compactMap { inNetwork[$0] }
+        let own = positions[service]
+        var found: [Member] = []
+        for position in lists.count == 1 ? lists[0] : Set(lists.joined()).sorted() where position != own {
+            found.append(members[position])
         }
+        return found
     }
 
-    /// By what else a service calls the others, and itself: `alias=namespace/name`.
-    func knownNames(of service: String) -> [String] {
+    /// The further names by which a service calls its neighbours, and itself.
+    func knownNames(of service: String, among neighbours: [Member]) -> [KnownName] {
+        let all = neighbours + (positions[service].map { [members[$0]] } ?? [])
+        guard all.contains(where: { $0.ownName != nil || !$0.others.isEmpty }) else { return [] }
         let own = Set(networks[service] ?? [])
-        let selves = services.filter { $0.key == service }
-        var names: [(name: String, workload: WorkloadName)] = []
-        var taken = Set(workloads.filter { reachable($0.key, own) }.keys.map { $0.lowercased() })
-        for other in neighbours(of: service) + selves {
-            guard let workload = workloads[other.key] else { continue }
-            // A workload's own name is known, in any letter case and with _ for -.
-            if MeshNames.dashed(other.key.lowercased()) != workload.name {
-                names.append((other.key, workload))
+        var names: [KnownName] = []
+        var taken = Set(own.isEmpty ? [] : all.map(\.key))
+        for member in all {
+            if let name = member.ownName {
+                taken.insert(name.name)
+                names.append(name)
             }
-            for name in ComposeNames.others(other.value, own) where taken.insert(name.lowercased()).inserted {
-                names.append((name, workload))
+            for (name, network) in member.others where network.map(own.contains) ?? true {
+                if taken.insert(name.name).inserted { names.append(name) }
             }
-        }
-        return names.map { "\($0.name)=\($0.workload)" }
-    }
-
-    private func reachable(_ service: String, _ own: Set<String>) -> Bool {
-        networks[service]?.contains(where: own.contains) == true
-    }
-
-    private static func others(_ service: ComposeValue, _ networks: Set<String>) -> [String] {
-        var names = ["container_name", "hostname"].compactMap { service[$0]?.text }
-        for network in service["networks"]?.entries ?? [] where networks.contains(network.key) {
-            names += network.value["aliases"]?.items.compactMap(\.text) ?? []
         }
         return names
     }

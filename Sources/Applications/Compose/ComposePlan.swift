@@ -28,6 +28,7 @@ package struct ComposePlan {
                 .init(key: "services", line: root.line, value: root), "services", ComposePlan.emptiness(root))
         }
         let names = ComposeNames(project, namespace: namespace)
+        let host = host.avoiding(ComposeService.fixedPorts(of: project))
         var proxy = TraefikLabels()
         for entry in services {
             let place = "services.\(entry.key)"
@@ -48,14 +49,15 @@ package struct ComposePlan {
             var service = ComposeService(
                 entry, workload, names: names, project: project, surroundings: surroundings, host: host)
             service.read()
-            inspection.inspect(entry.value.entries, by: ComposeKey.service, at: place)
-            inspection.add(service.findings)
+            var own = ComposeInspection()
+            own.inspect(entry.value.entries, by: ComposeKey.service, at: place)
+            own.add(service.findings)
+            // The lines of a step are told with its service.
+            if project.steps.contains(entry.key) { own.drop { !$0.isRefusal } }
+            inspection.append(own.findings)
             offers += service.offers
             proxy.add(service.routes)
-            let isRefused = inspection.findings.contains {
-                $0.isRefusal && ($0.key == place || $0.key.hasPrefix(place + "."))
-            }
-            if !isRefused { workloads.append(service.workload) }
+            if !own.findings.contains(where: \.isRefusal) { workloads.append(service.workload) }
         }
         findings = inspection.findings.enumerated().sorted {
             ($0.element.file, $0.element.line, $0.offset) < ($1.element.file, $1.element.line, $1.offset)
@@ -93,9 +95,9 @@ package struct ComposePlan {
 
     /// Who is awaited to its end can't be started again after each.
     private mutating func softenEnds() {
+        let positions = Dictionary(zip(workloads.map(\.configuration.workload), 0...)) { first, _ in first }
         for need in workloads.flatMap(\.configuration.needs) where need.condition == .completed {
-            guard let index = workloads.firstIndex(where: { $0.configuration.workload == need.workload }),
-                workloads[index].configuration.restart == .always
+            guard let index = positions[need.workload], workloads[index].configuration.restart == .always
             else { continue }
             workloads[index].configuration.restart = .onFailure
             let other = workloads[index]

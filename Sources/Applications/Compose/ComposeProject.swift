@@ -15,15 +15,15 @@ package struct ComposeProject: Sendable {
         /// Given by hand, before whatever the files say.
         package var name: String?
         package var home: String
-        /// Whole paths to the files' trees.
-        package var tree: (ComposeSource) throws(FileNote) -> ComposeValue
-        /// A text in UTF-8; nil where there is none.
-        package var read: (String) -> String?
+        /// The trees of a file's documents, of which a later one overrides those before it.
+        package var tree: (ComposeSource) throws(FileNote) -> [ComposeValue]
+        /// The text of a file; nil where there is none.
+        package var read: (String) throws(FileNote) -> String?
 
         package init(
             variables: [String: String] = [:], profiles: Set<String> = [], name: String? = nil,
-            home: String = "/", tree: @escaping (ComposeSource) throws(FileNote) -> ComposeValue,
-            read: @escaping (String) -> String?
+            home: String = "/", tree: @escaping (ComposeSource) throws(FileNote) -> [ComposeValue],
+            read: @escaping (String) throws(FileNote) -> String?
         ) {
             self.variables = variables
             self.profiles = profiles
@@ -42,6 +42,12 @@ package struct ComposeProject: Sendable {
     package let missing: [FileNote]
     let profiles: Set<String>
     let variables: [String: String]
+    /// The variables of included projects, by their files.
+    private let includedVariables: [String: [String: String]]
+    /// The services that were made of `pre_start`.
+    let steps: Set<String>
+    /// The services that `volumes_from` names, in whichever profile.
+    let volumeSources: Set<String>
 
     /// - Parameters:
     ///   - paths: whole ones; a later file overrides those before it.
@@ -50,8 +56,9 @@ package struct ComposeProject: Sendable {
         var loader = Loader(surroundings)
         let trees = try loader.trees(paths, folder: folder)
         let named = try loader.name(in: trees, folder: folder)
-        loader.variables["COMPOSE_PROJECT_NAME"] = named
-        let root = try loader.joined(trees)
+        loader.writtenName = named
+        loader.variables["COMPOSE_PROJECT_NAME"] = ComposeProject.normalized(named)
+        let (root, steps) = try ComposeSteps.expanded(try loader.joined(trees))
         // One that can't be read would leave its service without any, and started.
         for service in root["services"]?.entries ?? [] {
             _ = try service.value["profiles"]?.strings("profiles")
@@ -61,9 +68,26 @@ package struct ComposeProject: Sendable {
         self.root = root
         profiles = surroundings.profiles
         variables = loader.variables
+        includedVariables = loader.includedVariables
+        self.steps = steps
+        let sources = (root["services"]?.entries ?? []).flatMap { $0.value["volumes_from"]?.items ?? [] }
+        volumeSources = Set(sources.compactMap { $0.text.map { String($0.prefix { $0 != ":" }) } })
         missing =
             surroundings.missing
             + loader.missing.values.sorted { ($0.file ?? "", $0.line) < ($1.file ?? "", $1.line) }
+    }
+
+    /// `myapp` for the folder `My.App`, as docker compose tells it to files.
+    static func normalized(_ name: String) -> String {
+        let kept = name.lowercased().filter {
+            $0.isASCII && ($0.isLetter || $0.isNumber || "_-".contains($0))
+        }
+        return String(kept.drop { "_-".contains($0) })
+    }
+
+    /// A variable that a value names without `$`. The `.env` of an included project counts for its files.
+    func variable(_ name: String, for value: ComposeValue) -> String? {
+        variables[name] ?? includedVariables[value.source.path]?[name]
     }
 
     /// Services in the order of the file, without those whose profiles aren't chosen.
@@ -87,7 +111,13 @@ private struct Loader {
     let surroundings: ComposeProject.Surroundings
     var variables: [String: String]
     var missing: [String: FileNote] = [:]
-    private var known: [String: ComposeValue] = [:]
+    var includedVariables: [String: [String: String]] = [:]
+    /// The project's name before it was normalized.
+    var writtenName = ""
+    private var known: [String: [ComposeValue]] = [:]
+    /// Files that `extends` names, with their variables replaced.
+    private var bases: [String: ComposeValue] = [:]
+    private var inclusions = 0
 
     init(_ surroundings: ComposeProject.Surroundings) {
         self.surroundings = surroundings
@@ -96,13 +126,13 @@ private struct Loader {
 
     mutating func trees(_ paths: [String], folder: String) throws(FileNote) -> [ComposeValue] {
         var trees: [ComposeValue] = []
-        for path in paths { trees.append(try tree(ComposeSource(path: path, folder: folder))) }
+        for path in paths { trees += try documents(ComposeSource(path: path, folder: folder)) }
         return trees
     }
 
-    private mutating func tree(_ source: ComposeSource) throws(FileNote) -> ComposeValue {
+    private mutating func documents(_ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
         let key = "\(source.path) \(source.folder)"
-        if let tree = known[key] { return tree }
+        if let trees = known[key] { return trees }
         guard known.count < Limits.composeFilesMaximum else {
             throw FileNote(
                 1,
@@ -110,12 +140,14 @@ private struct Loader {
                     "the project has more than \(Limits.composeFilesMaximum) files",
                     fix: "look for files that include each other, or put some together"), file: source.path)
         }
-        let tree = try surroundings.tree(source)
-        guard case .mapping = tree.content else {
-            throw tree.note("the file holds \(tree.spelling)", fix: "begin with \"services:\"")
+        let trees = try surroundings.tree(source)
+        for tree in trees {
+            guard case .mapping = tree.content else {
+                throw tree.note("the file holds \(tree.spelling)", fix: "begin with \"services:\"")
+            }
         }
-        known[key] = tree
-        return tree
+        known[key] = trees
+        return trees
     }
 
     /// As compose finds it: given, of the variables, of the last file that names one, of the folder.
@@ -134,21 +166,30 @@ private struct Loader {
     mutating func joined(_ trees: [ComposeValue], including: [String] = []) throws(FileNote) -> ComposeValue {
         var whole: ComposeValue?
         for tree in trees {
-            var value = try interpolated(tree)
-            value = try extended(value, beside: whole)
+            var value = try interpolated(file: tree)
             if let included = value["include"] {
-                let base = try self.included(included, including + [tree.source.path])
-                try refuseTwins(base, value)
-                value = try ComposeMerge.merged(base, value)
+                value = try ComposeMerge.merged(
+                    try self.included(included, including + [tree.source.path]), value)
             }
+            value = try extended(value, beside: whole)
             if let base = whole { value = try ComposeMerge.merged(base, value) }
-            whole = value
+            whole = ComposeMerge.settled(value)
         }
         guard let whole else { throw FileNote(1, "there is no file", fix: "name one") }
         return whole
     }
 
     // MARK: Variables
+
+    /// The names of volumes get the project's name as it is written, since their data is stored under it.
+    private mutating func interpolated(file tree: ComposeValue) throws(FileNote) -> ComposeValue {
+        let value = try interpolated(tree)
+        let name = variables["COMPOSE_PROJECT_NAME"]
+        guard name != writtenName, let volumes = tree["volumes"] else { return value }
+        variables["COMPOSE_PROJECT_NAME"] = writtenName
+        defer { variables["COMPOSE_PROJECT_NAME"] = name }
+        return value.setting("volumes", to: try interpolated(volumes))
+    }
 
     private mutating func interpolated(_ value: ComposeValue) throws(FileNote) -> ComposeValue {
         switch value.content {
@@ -197,34 +238,38 @@ private struct Loader {
                     key: entry.key, line: entry.line,
                     value: try extended(entry, in: tree, beside: earlier, way: [])))
         }
-        let joined = services.with(.mapping(found))
-        return tree.with(
-            .mapping(
-                tree.entries.map {
-                    $0.key == "services" ? .init(key: $0.key, line: $0.line, value: joined) : $0
-                }
-            ))
+        return tree.setting("services", to: services.with(.mapping(found)))
+    }
+
+    /// A file that `extends` names, with all its documents.
+    private mutating func base(at path: String, _ file: ComposeValue) throws(FileNote) -> ComposeValue {
+        if let tree = bases[path] { return tree }
+        let folder = String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
+        let trees: [ComposeValue]
+        do throws(FileNote) {
+            trees = try documents(ComposeSource(path: path, folder: folder.isEmpty ? "/" : folder))
+        } catch {
+            throw error.file == path ? error : file.note(error.error)
+        }
+        var whole = file.with(.null)
+        for tree in trees {
+            whole = try ComposeMerge.merged(ComposeMerge.settled(whole), try interpolated(tree))
+        }
+        bases[path] = whole
+        return whole
     }
 
     /// - Parameter way: services that lead here, to find a circle.
     private mutating func extended(
         _ service: ComposeValue.Entry, in tree: ComposeValue, beside earlier: ComposeValue?, way: [String]
     ) throws(FileNote) -> ComposeValue {
-        guard let order = service.value["extends"] else { return service.value }
+        guard let order = service.value["extends"], order.joining != .reset else { return service.value }
         let base = try (order["service"] ?? order).string("extends")
         var other = tree
         var path = tree.source.path
         if let file = order["file"] {
-            path = tree.source.whole(try file.string("file"), home: surroundings.home)
-            if path != tree.source.path {
-                let folder = String(path[..<(path.lastIndex(of: "/") ?? path.startIndex)])
-                do throws(FileNote) {
-                    other = try self.tree(ComposeSource(path: path, folder: folder.isEmpty ? "/" : folder))
-                } catch {
-                    throw error.file == path ? error : file.note(error.error)
-                }
-                other = try interpolated(other)
-            }
+            path = file.source.whole(try file.string("file"), home: surroundings.home)
+            if path != tree.source.path { other = try self.base(at: path, file) }
         }
         let step = "\(path) \(base)"
         guard way.count < Limits.composeFilesMaximum, !way.contains(step),
@@ -233,15 +278,15 @@ private struct Loader {
             throw order.note("\(base) extends itself", fix: "take one of its extends out")
         }
         let found =
-            other["services"]?.entries.first { $0.key == base }
-            ?? (path == tree.source.path ? earlier?["services"]?.entries.first { $0.key == base } : nil)
+            other["services"]?.entry(named: base)
+            ?? (path == tree.source.path ? earlier?["services"]?.entry(named: base) : nil)
         guard let found else {
             throw order.note("there is no service \"\(base)\" in \(path)", fix: "name one that is there")
         }
         let whole = try extended(found, in: other, beside: earlier, way: way + [step])
         // What it extended is done with.
-        let own = service.value.with(.mapping(service.value.entries.filter { $0.key != "extends" }))
-        return try ComposeMerge.merged(whole, own, at: ["services", service.key])
+        let own = service.value.setting("extends", to: nil)
+        return try ComposeMerge.merged(ComposeMerge.settled(whole), own, at: ["services", service.key])
     }
 
     // MARK: include
@@ -263,12 +308,19 @@ private struct Loader {
             if let given = item["project_directory"] {
                 folder = item.source.whole(try given.string("project_directory"), home: surroundings.home)
             }
-            let outer = variables
-            defer { variables = outer }
+            inclusions += 1
+            guard inclusions <= Limits.composeInclusionsMaximum else {
+                throw item.note(
+                    "files are included more than \(Limits.composeInclusionsMaximum) times",
+                    fix: "include each file in one place")
+            }
+            let outer = (variables, bases)
+            defer { (variables, bases) = outer }
+            bases = [:]
             try readVariables(of: item, folder: folder)
+            for file in files { includedVariables[file] = variables }
             let part = try joined(try trees(files, folder: folder), including: including)
-            try refuseTwins(whole, part)
-            whole = try ComposeMerge.merged(whole, part)
+            whole = try ComposeMerge.including(part, in: whole)
         }
         return whole
     }
@@ -280,29 +332,19 @@ private struct Loader {
             let names = try given.strings("env_file")
             files = names.map { (name: String) -> String in item.source.whole(name, home: surroundings.home) }
         }
+        let known = variables
+        var own: [String: String] = [:]
         for path in files {
-            guard let text = surroundings.read(path) else {
+            guard let text = try surroundings.read(path) else {
                 if item["env_file"] == nil { continue }
                 throw item.note("the env_file \(path) can't be read", fix: "make it, or correct its name")
             }
-            let known = variables
             do throws(FileNote) {
-                for variable in try DotEnv.read(text, outer: { known[$0] }) where known[variable.name] == nil
-                {
-                    variables[variable.name] = variable.value
+                for variable in try DotEnv.read(text, outer: { known[$0] }, earlier: own) {
+                    own[variable.name] = variable.value ?? own[variable.name]
                 }
             } catch { throw FileNote(error.line, error.error, file: path) }
         }
-    }
-
-    /// An included project may add to another one, and change nothing in it.
-    private func refuseTwins(_ first: ComposeValue, _ second: ComposeValue) throws(FileNote) {
-        let known = Set((first["services"]?.entries ?? []).map(\.key))
-        guard let twin = second["services"]?.entries.first(where: { known.contains($0.key) }) else { return }
-        throw FileNote(
-            twin.line,
-            ConfigurationError(
-                "the service \(twin.key) is in an included file, too",
-                fix: "give one of them another name, or use extends"), file: twin.value.source.path)
+        variables.merge(own) { outer, _ in outer }
     }
 }

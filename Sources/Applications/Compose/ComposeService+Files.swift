@@ -54,7 +54,9 @@ extension ComposeService {
         let source: Volume.Source =
             isPath
             ? .path(item.source.whole(parts[0], home: surroundings.home)) : try named(parts[0], item)
-        try mount(source, at: parts[1], isReadOnly: isReadOnly, isMade: isPath, item)
+        try mount(
+            source, at: parts[1], isReadOnly: isReadOnly,
+            isMade: isPath && !ComposeService.isFile(parts[0], at: parts[1]), item)
     }
 
     private mutating func readLong(_ item: ComposeValue) throws(FileNote) {
@@ -70,7 +72,9 @@ extension ComposeService {
         case "bind":
             guard let source else { throw item.note("a bind has no source", fix: "add source: /FOLDER") }
             let path = item.source.whole(source, home: surroundings.home)
-            let isMade = try item["bind"]?["create_host_path"]?.flag("create_host_path") ?? false
+            let isMade =
+                try item["bind"]?["create_host_path"]?.flag("create_host_path") ?? !ComposeService.isFile(
+                    source, at: target)
             try mount(.path(path), at: target, isReadOnly: isReadOnly, isMade: isMade, item)
         case "tmpfs":
             try mount(.memory(try item["tmpfs"]?["size"]?.bytes("size") ?? 0), at: target, item)
@@ -79,15 +83,25 @@ extension ComposeService {
         }
     }
 
+    /// Whether both ends of a bind have the name of a file. A folder in place of a missing one would only hide the mistake.
+    private static func isFile(_ source: String, at target: String) -> Bool {
+        [source, target].allSatisfy { path in
+            let name = (path.split(separator: "/", omittingEmptySubsequences: false).last ?? "")
+            guard let dot = name.lastIndex(of: ".") else { return false }
+            let ending = name[dot...].dropFirst()
+            return ending.first?.isLetter == true && ending != "d"
+                && (dot > name.startIndex || ending == "env")
+        }
+    }
+
     /// A volume that nobody named keeps the name of its place.
     private func nameless(_ target: String) -> String {
-        let place = String(target.map { $0.isASCII && ($0.isLetter || $0.isNumber) ? $0 : "_" })
-        return configuration.workload.name + (place.hasPrefix("_") ? place : "_" + place)
+        ComposeWorkload.ImageVolume(owner: configuration.workload, target: target).name
     }
 
     /// One of those below `volumes:`.
     private func named(_ name: String, _ item: ComposeValue) throws(FileNote) -> Volume.Source {
-        guard let entry = project.root["volumes"]?.entries.first(where: { $0.key == name }) else {
+        guard let entry = project.root["volumes"]?.entry(named: name) else {
             throw item.note(
                 "the volume \(name) isn't below volumes:",
                 fix: name.contains("/")
@@ -167,7 +181,9 @@ extension ComposeService {
                 .init(path: path, isMade: isMade, file: item.source.path, line: item.line))
         }
         configuration.image.volumes.removeAll { $0.target == place }
-        configuration.image.volumes.append(Volume(source, at: place, isReadOnly: isReadOnly))
+        // A folder in memory would stay empty.
+        let isMemory = if case .memory = source { true } else { false }
+        configuration.image.volumes.append(Volume(source, at: place, isReadOnly: isReadOnly && !isMemory))
     }
 
     /// `/dev/dri`, `/dev/ttyUSB0:/dev/modem` or `/dev/fuse:/dev/fuse:rwm`: laid over a place of the image's.
@@ -185,25 +201,47 @@ extension ComposeService {
     }
 
     mutating func readVolumesFrom(_ value: ComposeValue) throws(FileNote) {
+        var seen: Set<String> = [entry.key]
+        try takeVolumes(value, isReadOnly: false, &seen)
+        // The other one fills new volumes from its image. A step of `pre_start` comes before its service.
+        for name in value.items.compactMap({ $0.text?.prefix { $0 != ":" } }).map(String.init)
+        where !project.steps.contains(entry.key) && !project.hasNone(name) && name != entry.key {
+            if let other = names.workloads[name] { need(other, .started) }
+        }
+    }
+
+    /// - Parameter seen: services whose volumes it has already.
+    private mutating func takeVolumes(
+        _ value: ComposeValue, isReadOnly: Bool, _ seen: inout Set<String>
+    ) throws(FileNote) {
         for item in value.items {
             let parts = try item.string("volumes_from").split(separator: ":").map(String.init)
-            let isReadOnly = parts.last == "ro"
-            guard let name = parts.first, name != "container",
-                let other = project.services.first(where: { $0.key == name })
+            let isReadOnly = isReadOnly || parts.count > 1 && parts.last == "ro"
+            guard let name = parts.first, name != "container", let owner = names.workloads[name],
+                let other = project.root["services"]?.entry(named: name)
             else {
                 throw item.note("there is no service to take volumes from", fix: "name one of this file")
             }
-            guard let volumes = other.value["volumes"] else { continue }
+            guard seen.insert(name).inserted else { continue }
+            guard seen.count <= Limits.composeFilesMaximum else {
+                throw item.note(
+                    "volumes come from more than \(Limits.composeFilesMaximum - 1) services",
+                    fix: "name the volumes instead")
+            }
+            workload.volumeSources.append(.init(workload: owner, isReadOnly: isReadOnly))
             var reader = ComposeService(
-                other, configuration.workload, names: names, project: project, surroundings: surroundings,
-                host: host)
-            try reader.readVolumes(volumes)
+                other, owner, names: names, project: project, surroundings: surroundings, host: host)
+            if let volumes = other.value["volumes"] { try reader.readVolumes(volumes) }
             for var volume in reader.configuration.image.volumes
             where !configuration.image.volumes.contains(where: { $0.target == volume.target }) {
-                volume.isReadOnly = volume.isReadOnly || isReadOnly
+                let isMemory = if case .memory = volume.source { true } else { false }
+                volume.isReadOnly = volume.isReadOnly || isReadOnly && !isMemory
                 configuration.image.volumes.append(volume)
             }
             workload.hostPaths += reader.workload.hostPaths
+            if let further = other.value["volumes_from"] {
+                try takeVolumes(further, isReadOnly: isReadOnly, &seen)
+            }
         }
     }
 
@@ -244,7 +282,7 @@ extension ComposeService {
     ) throws(FileNote) {
         for item in value.items {
             let name = try (item["source"] ?? item).string(section)
-            guard let entry = project.root[section]?.entries.first(where: { $0.key == name }) else {
+            guard let entry = project.root[section]?.entry(named: name) else {
                 throw item.note("\(name) isn't below \(section):", fix: "add \"\(name): {file: …}\" there")
             }
             let target = try item["target"]?.string("target") ?? name
@@ -255,6 +293,7 @@ extension ComposeService {
             let hasOwner = ["uid", "gid", "mode"].contains { item[$0] != nil }
             if let file, !hasOwner {
                 try mount(.path(file), at: place, isReadOnly: true, item)
+                workload.grantedPaths.append(file)
                 continue
             }
             let content: ComposeWorkload.KeptFile.Content
@@ -289,7 +328,7 @@ extension ComposeService {
         guard let name = try entry.value["environment"]?.string("environment") else {
             throw entry.value.note("\(entry.key) has no content", fix: "add file: PATH")
         }
-        guard let text = project.variables[name] else {
+        guard let text = project.variable(name, for: entry.value) else {
             throw entry.value.note(
                 "the variable \(name) isn't set, which \(entry.key) consists of",
                 fix: "write \(name)=… into .env beside the file")

@@ -43,7 +43,7 @@ extension ComposeService {
             workload.isUnchecked = true
             return
         }
-        guard let test = value["test"] else {
+        guard let test = value["test"], !test.isNull else {
             return tell(.otherwise("the image's own check holds, at the image's own pauses"))
         }
         let check: HealthCheck?

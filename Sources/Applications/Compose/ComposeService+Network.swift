@@ -15,16 +15,15 @@ extension ComposeService {
             throw (value["networks"] ?? value).note(
                 "the network \(network) isn't below networks:", fix: "add \"\(network):\" there")
         }
-        let namespace = configuration.workload.namespace
-        for other in names.neighbours(of: entry.key) {
-            guard let workload = names.workloads[other.key] else { continue }
-            configuration.calls.append(.init(target: workload, port: nil))
-            configuration.accepts.append(
-                try value.checked { () throws(ConfigurationError) in
-                    try WorkloadConfiguration.Accept(
-                        parsing: workload.description, namespace: namespace, trustDomain: host.trustDomain)
-                })
+        let crowd = names.largestNetwork(of: entry.key)
+        guard crowd - 1 <= Limits.configurationListMaximum || value["x-mesh"]?["calls"] != nil else {
+            throw (value["networks"] ?? value).note(
+                "\(crowd) services are in one network, and each calls at most \(Limits.configurationListMaximum) others",
+                fix: "put them into smaller networks")
         }
+        let neighbours = names.neighbours(of: entry.key)
+        configuration.calls = neighbours.map(\.call)
+        configuration.accepts = neighbours.map(\.accept)
         if names.hasWayOut(entry.key) {
             for place in ["public", "lan"] {
                 configuration.egress.append(
@@ -33,7 +32,7 @@ extension ComposeService {
                     })
             }
         }
-        for text in names.knownNames(of: entry.key) { know(text) }
+        configuration.names = names.knownNames(of: entry.key, among: neighbours)
     }
 
     /// A name that can't be asked for is no loss.
@@ -80,6 +79,7 @@ extension ComposeService {
     }
 
     mutating func readExtraHosts(_ value: ComposeValue) throws(FileNote) {
+        var addresses: [String: String] = [:]
         for entry in try value.pairs(separators: "=:") {
             for item in entry.value.items {
                 var address = try item.string("extra_hosts")
@@ -101,6 +101,9 @@ extension ComposeService {
                 guard case .address = name.target else {
                     throw item.note("\"\(address)\" is no address", fix: "write \(entry.key)=192.0.2.7")
                 }
+                if let other = addresses.updateValue(address, forKey: name.name), other != address {
+                    tell(.otherwise("\(entry.key) has the address \(address) alone, and not \(other), too"))
+                }
                 configuration.names.removeAll { $0.name == name.name }
                 configuration.names.append(name)
             }
@@ -110,18 +113,23 @@ extension ComposeService {
     // MARK: Ports
 
     mutating func readPorts(_ value: ComposeValue) throws(FileNote) {
+        var seen: Set<PortEntry> = []
         for item in value.items {
-            var entry: PortEntry
-            if let text = item.text {
-                entry = try PortEntry(short: text, item)
-            } else {
-                if item.isSplit(unless: ["target"]) { _ = try item.entry(joint: ":") }
-                entry = try PortEntry(long: item)
-            }
-            // That is every address, and IPv6's are meant as well.
-            if ["0.0.0.0", "::"].contains(entry.address?.description) { entry.address = nil }
-            try publish(entry, item)
+            let entry = try PortEntry(item)
+            if seen.insert(entry).inserted { try publish(entry, item) }
         }
+    }
+
+    /// The host's ports that the project's services name.
+    static func fixedPorts(of project: ComposeProject) -> Set<ServicePort> {
+        var ports: Set<ServicePort> = []
+        for item in (project.root["services"]?.entries ?? []).flatMap({ $0.value["ports"]?.items ?? [] }) {
+            guard let entry = try? PortEntry(item), let published = entry.published,
+                published.count == entry.targets.count, published.count <= Limits.composePortsMaximum
+            else { continue }
+            ports.formUnion(published.map { ServicePort($0, entry.flowProtocol) })
+        }
+        return ports
     }
 
     private mutating func publish(_ entry: PortEntry, _ item: ComposeValue) throws(FileNote) {
@@ -155,12 +163,23 @@ extension ComposeService {
 }
 
 /// An entry of `ports:`.
-private struct PortEntry {
+private struct PortEntry: Hashable {
     var address: IPAddress?
     /// Nil for whichever is free.
     var published: ClosedRange<UInt16>?
     var targets: ClosedRange<UInt16>
     var flowProtocol = FlowProtocol.tcp
+
+    init(_ item: ComposeValue) throws(FileNote) {
+        if let text = item.text {
+            try self.init(short: text, item)
+        } else {
+            if item.isSplit(unless: ["target"]) { _ = try item.entry(joint: ":") }
+            try self.init(long: item)
+        }
+        // That is every address, and IPv6's are meant as well.
+        if ["0.0.0.0", "::"].contains(address?.description) { address = nil }
+    }
 
     /// `[ADDRESS:][PORTS:]PORTS[/PROTOCOL]`
     init(short text: String, _ item: ComposeValue) throws(FileNote) {

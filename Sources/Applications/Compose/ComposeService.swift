@@ -41,11 +41,10 @@ package struct ComposeService {
     mutating func read() {
         workload.configuration.restart = .never
         workload.configuration.serves = [.any]
+        workload.sharesVolumes = project.volumeSources.contains(entry.key)
         attempt(entry) { (service) throws(FileNote) in try service.readNetworks() }
         for row in ComposeKey.service {
-            guard let reader = row.read, let found = value.entries.first(where: { $0.key == row.name }) else {
-                continue
-            }
+            guard let reader = row.read, let found = value.entry(named: row.name) else { continue }
             // Its own keys come last.
             if row.name == "x-mesh" { continue }
             attempt(found) { (service) throws(FileNote) in try reader(&service, found.value) }
@@ -138,35 +137,36 @@ package struct ComposeService {
     private mutating func words(_ value: ComposeValue, _ key: String) throws(FileNote) -> [String] {
         guard value.text != nil else { return try value.strings(key) }
         let text = try value.string(key)
-        guard let words = CommandWords.split(text) else {
+        guard let command = CommandWords(text) else {
             throw value.note("a quote in \(key) is never closed", fix: "close it, or write a list of words")
         }
-        if let sign = words.first(where: { ["&&", "||", "|", ";", ">", "<", "&", ">>"].contains($0) }) {
+        if let sign = command.firstOperator {
             tell(
                 .otherwise(
-                    "no shell reads it, so that \(sign) is a plain word; write [sh, -c, \"…\"] for one"))
+                    "no shell reads it, so that \(sign) is plain text; write [sh, -c, \"…\"] for one"))
         }
-        return words
+        return command.words
     }
 
     // MARK: Variables
 
     mutating func readEnvironment(_ value: ComposeValue) throws(FileNote) {
-        var variables: [String] = try fileVariables()
+        var variables: [String] = []
+        var own: [String: String] = [:]
         for entry in try value.pairs() {
-            if entry.value.isNull, entry.key.contains(":"), project.variables[entry.key] == nil {
+            let text =
+                entry.value.isNull
+                ? project.variable(entry.key, for: entry.value) : try ComposeService.variable(entry)
+            if text == nil, entry.key.contains(":") {
                 tell(
                     .otherwise(
                         "\"\(entry.key.prefix(80))\" has no = in it, and sets nothing: write NAME=value"),
                     at: entry.line)
             }
-            guard
-                let text = entry.value.isNull
-                    ? project.variables[entry.key] : try ComposeService.variable(entry)
-            else { continue }
-            ComposeService.set(&variables, entry.key, text)
+            own[entry.key] = text
+            variables.append(text.map { "\(entry.key)=\($0)" } ?? entry.key)
         }
-        try setEnvironment(variables, value)
+        try setEnvironment(try fileVariables(beside: own) + variables, value)
     }
 
     /// `True` without quotes is a truth value, which docker spells `true`.
@@ -179,6 +179,7 @@ package struct ComposeService {
     }
 
     private mutating func setEnvironment(_ variables: [String], _ value: ComposeValue) throws(FileNote) {
+        let variables = variables.lastOfEachName
         for variable in variables {
             _ = try value.checked { () throws(ConfigurationError) in
                 try ConfigurationGrammar.variable(variable)
@@ -190,16 +191,19 @@ package struct ComposeService {
     /// For a service that has `env_file` alone.
     mutating func readVariablesFiles(_ value: ComposeValue) throws(FileNote) {
         guard self.value["environment"] == nil else { return }
-        try setEnvironment(try fileVariables(), value)
+        try setEnvironment(try fileVariables(beside: [:]), value)
     }
 
-    private mutating func fileVariables() throws(FileNote) -> [String] {
+    /// - Parameter own: the service's `environment`, which the files may name.
+    private mutating func fileVariables(beside own: [String: String]) throws(FileNote) -> [String] {
         var variables: [String] = []
+        var earlier: [String: String] = [:]
+        let known = project.variables
         var missing: [FileNote] = []
-        for item in value["env_file"]?.items ?? [] {
+        for item in ComposeMerge.unique(value["env_file"]?.items ?? [], "env_file") {
             let name = try (item["path"] ?? item).string("env_file")
             let path = item.source.whole(name, home: surroundings.home)
-            guard let text = surroundings.read(path) else {
+            guard let text = try surroundings.read(path) else {
                 if try item["required"]?.flag("required") == false { continue }
                 throw item.note(
                     "the env_file \(path) can't be read", fix: "make it, or write required: false")
@@ -207,25 +211,20 @@ package struct ComposeService {
             let isRaw = item["format"]?.text == "raw"
             let found: [DotEnv.Variable]
             do throws(FileNote) {
-                let known = project.variables
                 found = try DotEnv.read(
-                    text, isRaw: isRaw, outer: { known[$0] },
+                    text, isRaw: isRaw, outer: { known[$0] ?? own[$0] }, earlier: earlier,
                     missed: { missing.append(FileNote($0.line, $0.error, file: path)) })
             } catch { throw FileNote(error.line, error.error, file: path) }
             for variable in found {
-                guard let text = variable.value ?? project.variables[variable.name] else { continue }
-                ComposeService.set(&variables, variable.name, text)
+                guard let text = variable.value ?? known[variable.name] else { continue }
+                earlier[variable.name] = text
+                variables.append("\(variable.name)=\(text)")
             }
         }
         for note in missing {
             tell(.otherwise("\(note.file ?? ""):\(note.line): \(note.error)"))
         }
         return variables
-    }
-
-    private static func set(_ variables: inout [String], _ name: String, _ value: String) {
-        variables.removeAll { $0.hasPrefix(name + "=") }
-        variables.append("\(name)=\(value)")
     }
 
     mutating func readFolder(_ value: ComposeValue) throws(FileNote) {
@@ -310,6 +309,7 @@ package struct ComposeService {
         workload.build = nil
         workload.hostPaths = []
         workload.files = []
+        (workload.grantedPaths, workload.volumeSources) = ([], [])
         tell(
             .otherwise(
                 "no image is run: mesh's own state answers, which every instance of \(entry.key) shares"))

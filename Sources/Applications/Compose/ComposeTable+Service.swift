@@ -69,7 +69,7 @@ extension ComposeKey {
     /// What lies in its tree.
     private static let files: [ComposeKey] = [
         ComposeKey(
-            "volumes", .asWritten, "a folder of the host's that is missing is made",
+            "volumes", .asWritten, "a folder of the host's that is missing is made, but no file",
             .keys(
                 mount + [
                     ComposeKey("type", .asWritten, "`volume`, `bind` and `tmpfs`"), ComposeKey("read_only"),
@@ -102,7 +102,9 @@ extension ComposeKey {
                             fix: "copy what you need into a volume")),
                 ]), read: { (service, value) throws(FileNote) in try service.readVolumes(value) }),
         ComposeKey(
-            "volumes_from", read: { (service, value) throws(FileNote) in try service.readVolumesFrom(value) }),
+            "volumes_from", .asWritten,
+            "also volumes without a name, and those that the other's image declares",
+            read: { (service, value) throws(FileNote) in try service.readVolumesFrom(value) }),
         ComposeKey(
             "tmpfs", read: { (service, value) throws(FileNote) in try service.readMemoryFolders(value) }),
         ComposeKey(
@@ -113,7 +115,8 @@ extension ComposeKey {
             "secrets", .asWritten, "files that are only read",
             .keys(granted), read: { (service, value) throws(FileNote) in try service.readSecrets(value) }),
         ComposeKey(
-            "configs", .asWritten, "as `secrets`", .keys(granted),
+            "configs", .asWritten, "as `secrets`; a changed one of either starts the service anew",
+            .keys(granted),
             read: { (service, value) throws(FileNote) in try service.readConfigs(value) }),
         ComposeKey("storage_opt", .withoutEffect(.limits)),
     ]
@@ -183,6 +186,16 @@ extension ComposeKey {
             "logging", .asWritten, "`mesh logs` has what a service says",
             .keys([ComposeKey("driver"), ComposeKey("options")]),
             read: { (service, value) throws(FileNote) in try service.readLogging(value) }),
+        ComposeKey(
+            "pre_start", .asWritten,
+            "each step is a workload, `web-pre-start-1`, with the service's volumes, variables and networks. It runs at "
+                + "each `mesh apply`, and a new volume begins as the first step's image has it",
+            .keys(
+                ["command", "image", "user", "working_dir", "environment", "privileged"].map {
+                    ComposeKey($0)
+                } + [
+                    ComposeKey("per_replica", .otherwise("a step runs once for all instances"))
+                ])),
         ComposeKey("post_start", hooks), ComposeKey("pre_stop", hooks),
     ]
 

@@ -64,12 +64,19 @@ package final class ComposeValue: Sendable {
     package let source: ComposeSource
     /// From 1.
     package let line: Int
+    /// The positions of the keys of a long mapping.
+    private let positions: [String: Int]?
 
     package init(_ content: Content, joining: Joining = .usual, source: ComposeSource, line: Int) {
         self.content = content
         self.joining = joining
         self.source = source
         self.line = line
+        if case .mapping(let entries) = content, entries.count > 8 {
+            positions = Dictionary(zip(entries.map(\.key), 0...)) { first, _ in first }
+        } else {
+            positions = nil
+        }
     }
 
     /// The same place with other content.
@@ -85,7 +92,37 @@ package final class ComposeValue: Sendable {
 
     package var entries: [Entry] { if case .mapping(let entries) = content { entries } else { [] } }
 
-    package subscript(key: String) -> ComposeValue? { entries.first { $0.key == key }?.value }
+    package subscript(key: String) -> ComposeValue? { entry(named: key)?.value }
+
+    func entry(named key: String) -> Entry? {
+        guard let positions else { return entries.first { $0.key == key } }
+        return positions[key].map { entries[$0] }
+    }
+
+    /// The same mapping with this value for the key; without the key for nil.
+    func setting(_ key: String, to value: ComposeValue?) -> ComposeValue {
+        var entries = entries
+        let index = entries.firstIndex { $0.key == key }
+        switch (index, value) {
+        case (let index?, let value?):
+            entries[index] = Entry(key: key, line: entries[index].line, value: value)
+        case (let index?, nil): entries.remove(at: index)
+        case (nil, let value?): entries.append(Entry(key: key, line: value.line, value: value))
+        case (nil, nil): break
+        }
+        return with(.mapping(entries))
+    }
+
+    /// A text in the same place, which the file implies.
+    func implying(_ text: String) -> ComposeValue {
+        ComposeValue(.text(text, isPlain: false), source: source, line: line)
+    }
+
+    /// A mapping in the same place, which the file implies.
+    func implying(_ pairs: KeyValuePairs<String, ComposeValue>) -> ComposeValue {
+        ComposeValue(
+            .mapping(pairs.map { Entry(key: $0, line: line, value: $1) }), source: source, line: line)
+    }
 
     /// The entries of a list; anything else is a list of one, and nothing is none.
     var items: [ComposeValue] {
@@ -208,6 +245,8 @@ extension Limits {
     package static let composeDepthMaximum = 32
     /// Files that one project consists of.
     package static let composeFilesMaximum = 100
+    /// Times that files are included, each way to a file counted.
+    package static let composeInclusionsMaximum = 500
     /// A text once its variables are replaced.
     package static let composeTextBytesMaximum = 1 << 20
     /// Defaults of variables in defaults of variables.

@@ -39,6 +39,26 @@ package struct ComposeWorkload: Sendable {
         package let line: Int
     }
 
+    /// A service whose volumes it takes by `volumes_from`.
+    package struct VolumeSource: Hashable, Sendable {
+        package let workload: WorkloadName
+        package let isReadOnly: Bool
+    }
+
+    /// A volume that an image declares, and that has a name because services share it.
+    package struct ImageVolume: Hashable, Sendable {
+        package let owner: WorkloadName
+        package let target: String
+
+        package init(owner: WorkloadName, target: String) { (self.owner, self.target) = (owner, target) }
+
+        /// As that of any volume that the file doesn't name.
+        package var name: String {
+            let place = String(target.map { $0.isASCII && ($0.isLetter || $0.isNumber) ? $0 : "_" })
+            return owner.name + (place.hasPrefix("_") ? place : "_" + place)
+        }
+    }
+
     /// As the file calls it.
     package let service: String
     package let file: String
@@ -52,8 +72,18 @@ package struct ComposeWorkload: Sendable {
     package var files: [KeptFile] = []
     /// `NAME=value`; empty in a project without the Docker API.
     package var labels: [String] = []
+    /// Secrets and configs that are files of the host's.
+    package var grantedPaths: [String] = []
+    /// With those whose volumes these take in turn.
+    package var volumeSources: [VolumeSource] = []
+    /// Whether another service takes its volumes.
+    package var sharesVolumes = false
+    /// Those that it shares or takes; known once their images are here.
+    package var imageVolumes: [ImageVolume] = []
     package var build: ComposeBuild?
     package var pulling = Pulling.whenMissing
+    /// Images that are fetched again at each apply, where they came from a registry.
+    package var followedImages: [String] = []
     /// Its health isn't to be asked for, not even by what its image says.
     package var isUnchecked = false
 
@@ -92,5 +122,34 @@ package struct ComposeHost {
         self.freePort = freePort
         self.stateRelay = stateRelay
         self.trustDomain = trustDomain
+    }
+}
+
+extension ComposeHost {
+    /// The same host, whose free ports are none of these.
+    func avoiding(_ fixed: Set<ServicePort>) -> ComposeHost {
+        var host = self
+        host.freePort = { [freePort] workload, publication, range in
+            fixed.freePort(in: range, publication.port.protocol) { freePort(workload, publication, $0) }
+        }
+        return host
+    }
+}
+
+extension Set<ServicePort> {
+    /// A port that `find` offers and that is none of these, which files name and nobody listens on yet.
+    func freePort(
+        in range: ClosedRange<UInt16>, _ flowProtocol: FlowProtocol, find: (ClosedRange<UInt16>) -> UInt16?
+    ) -> UInt16? {
+        var rest = range
+        for _ in 0...count {
+            guard let port = find(rest) else { return nil }
+            guard contains(ServicePort(port, flowProtocol)) else { return port }
+            // Of all ports the kernel chooses another one each time.
+            if rest == 1...UInt16.max { continue }
+            guard port < rest.upperBound else { return nil }
+            rest = port + 1...rest.upperBound
+        }
+        return nil
     }
 }

@@ -13,21 +13,26 @@ package enum DotEnv {
     /// - Parameters:
     ///   - isRaw: whether quotes and `$` are plain letters.
     ///   - outer: variables that the file's may name, and that stand before its own.
+    ///   - earlier: variables of the files before it, which stand behind its own.
     ///   - missed: told of each variable that a value names and nobody has set.
     package static func read(
         _ text: String, isRaw: Bool = false, outer: @escaping (String) -> String?,
+        earlier: [String: String] = [:],
         missed: (FileNote) -> Void = { _ in }
     ) throws(FileNote) -> [Variable] {
         var scanner = Scanner(text)
         var found: [Variable] = []
-        var own: [String: String] = [:]
-        while let (name, hasValue) = try scanner.name() {
+        var own = earlier
+        while let (name, hasValue) = try scanner.name(isRaw: isRaw) {
             guard hasValue else {
                 found.append(Variable(name: name, value: nil))
                 continue
             }
             let line = scanner.line
-            var value = isRaw ? (text: scanner.restOfLine(), isLiteral: true) : try scanner.value()
+            var value =
+                isRaw
+                ? (text: String(decoding: scanner.restOfLine(), as: UTF8.self), isLiteral: true)
+                : try scanner.value()
             if !value.isLiteral {
                 var unset: [String] = []
                 let interpolation = Interpolation(
@@ -55,6 +60,8 @@ package enum DotEnv {
         private let bytes: [UInt8]
         private var position = 0
         private(set) var line = 1
+        /// The line of the last closing quote.
+        private var quoteLine = 0
 
         init(_ text: String) { bytes = Array(text.utf8) }
 
@@ -69,13 +76,13 @@ package enum DotEnv {
             while let byte = next, letters.utf8.contains(byte) { advance() }
         }
 
-        /// A line's rest without the spaces about it, and behind its end.
-        mutating func restOfLine() -> String {
-            skip(" \t")
+        /// The rest of the line as it stands. The scanner goes on behind its end.
+        mutating func restOfLine() -> ArraySlice<UInt8> {
             let start = position
             while let byte = next, byte != UInt8(ascii: "\n") { position += 1 }
             defer { if next != nil { advance() } }
-            return Scanner.trimmed(bytes[start..<position])
+            let line = bytes[start..<position]
+            return line.last == UInt8(ascii: "\r") ? line.dropLast() : line
         }
 
         private static func trimmed(_ bytes: ArraySlice<UInt8>) -> String {
@@ -84,7 +91,7 @@ package enum DotEnv {
         }
 
         /// The next variable's name; nil at the end.
-        mutating func name() throws(FileNote) -> (name: String, hasValue: Bool)? {
+        mutating func name(isRaw: Bool) throws(FileNote) -> (name: String, hasValue: Bool)? {
             while true {
                 skip(" \t\r\n")
                 guard next == UInt8(ascii: "#") else { break }
@@ -92,7 +99,8 @@ package enum DotEnv {
             }
             guard next != nil else { return nil }
             let start = position
-            while let byte = next, !"=:\n".utf8.contains(byte) { position += 1 }
+            let ends = Array((isRaw ? "=\n" : "=:\n").utf8)
+            while let byte = next, !ends.contains(byte) { position += 1 }
             var name = Scanner.trimmed(bytes[start..<position])
             if name.hasPrefix("export ") || name.hasPrefix("export\t") {
                 name = String(name.dropFirst(7).drop { $0 == " " || $0 == "\t" })
@@ -101,6 +109,13 @@ package enum DotEnv {
                 !name.isEmpty
                 && name.utf8.allSatisfy { $0 > 0x20 && $0 != 0x7F && !"\"'#$`\\".utf8.contains($0) }
             guard isName else {
+                guard line != quoteLine else {
+                    throw FileNote(
+                        line, "\(name.prefix(80)) stands behind a closing quote",
+                        fix:
+                            "put the whole value in one pair of quotes, and a backslash before each such quote in it"
+                    )
+                }
                 throw FileNote(line, "\"\(name.prefix(80))\" is no variable's name", fix: "write NAME=value")
             }
             let hasValue = next == UInt8(ascii: "=") || next == UInt8(ascii: ":")
@@ -108,56 +123,69 @@ package enum DotEnv {
             return (name, hasValue)
         }
 
-        /// What stands behind the name, up to the line's end or the closing quote.
+        /// The text behind the name, up to the line's end or the closing quote. Another variable may follow a quote.
         mutating func value() throws(FileNote) -> (text: String, isLiteral: Bool) {
+            let start = position
             skip(" \t")
             guard let quote = next, quote == UInt8(ascii: "\"") || quote == UInt8(ascii: "'") else {
+                let isComment = position > start && next == UInt8(ascii: "#")
                 let text = restOfLine()
+                guard !isComment else { return ("", true) }
                 // A comment needs a space before it.
-                guard !text.hasPrefix("#") else { return ("", true) }
-                var end = text.endIndex
-                var index = text.startIndex
-                while index < text.endIndex {
-                    let after = text.index(after: index)
-                    if text[index] == " " || text[index] == "\t", after < text.endIndex, text[after] == "#" {
-                        end = index
-                        break
-                    }
-                    index = after
+                let end = text.indices.dropLast().first {
+                    text[$0] == UInt8(ascii: " ") && text[$0 + 1] == UInt8(ascii: "#")
                 }
-                return (Scanner.trimmed(Array(text[..<end].utf8)[...]), false)
+                return (Scanner.trimmed(text[..<(end ?? text.endIndex)]), false)
             }
             let begin = line
+            let isLiteral = quote == UInt8(ascii: "'")
             advance()
             var text: [UInt8] = []
             while let byte = next, byte != quote {
                 advance()
-                if byte == UInt8(ascii: "\\"), quote == UInt8(ascii: "\""), let escaped = next {
-                    advance()
-                    text += Scanner.unescaped(escaped)
-                } else {
+                guard byte == UInt8(ascii: "\\"), let escaped = next else {
                     text.append(byte)
+                    continue
                 }
+                advance()
+                text += escaped == quote ? [quote] : isLiteral ? [byte, escaped] : unescaped(escaped)
             }
             guard next == quote else {
                 throw FileNote(begin, "a quote is never closed", fix: "close it, or take it out")
             }
             advance()
-            _ = restOfLine()
-            return (String(decoding: text, as: UTF8.self), quote == UInt8(ascii: "'"))
+            quoteLine = line
+            return (String(decoding: text, as: UTF8.self), isLiteral)
         }
 
-        /// Behind a backslash in double quotes.
-        private static func unescaped(_ byte: UInt8) -> [UInt8] {
+        /// The meaning of a byte behind a backslash in double quotes.
+        private mutating func unescaped(_ byte: UInt8) -> [UInt8] {
+            if let index = Array("abtnvfr".utf8).firstIndex(of: byte) { return [7 + UInt8(index)] }
             switch byte {
-            case UInt8(ascii: "n"): [10]
-            case UInt8(ascii: "r"): [13]
-            case UInt8(ascii: "t"): [9]
             // Stays one letter once variables are replaced.
-            case UInt8(ascii: "$"): Array("$$".utf8)
-            case UInt8(ascii: "\""), UInt8(ascii: "\\"), UInt8(ascii: "'"): [byte]
-            default: [UInt8(ascii: "\\"), byte]
+            case UInt8(ascii: "$"): return Array("$$".utf8)
+            case UInt8(ascii: "\\"): return [byte]
+            case UInt8(ascii: "0"):
+                let digits = String(decoding: bytes[position...].prefix(3), as: UTF8.self)
+                guard digits.utf8.count == 3, digits.first?.isNumber == true,
+                    let code = UInt8(digits, radix: 8)
+                else { return [UInt8(ascii: "\\")] }
+                position += 3
+                return Array(String(Unicode.Scalar(code)).utf8)
+            default: return [UInt8(ascii: "\\"), byte]
             }
         }
+    }
+}
+
+extension [String] {
+    /// Of variables (`NAME=value`), the last one of each name. A name alone takes its variable away.
+    var lastOfEachName: [String] {
+        var seen: Set<Substring> = []
+        let equals = UInt8(ascii: "=")
+        return reversed().filter {
+            seen.insert(Substring($0.utf8.prefix { $0 != equals })).inserted && $0.utf8.contains(equals)
+        }
+        .reversed()
     }
 }

@@ -8,7 +8,7 @@ struct Interpolation {
     let value: (String) -> String?
     /// Called for each variable that is wanted, isn't set, and has no default.
     let missed: (String) -> Void
-    /// Whether a `$` that begins no variable stays as it is.
+    /// Whether a malformed `${…}` stays as it is. Any other `$` that begins no variable always does.
     var isLenient = false
 
     func expand(_ text: String) throws(ConfigurationError) -> String {
@@ -24,6 +24,7 @@ struct Interpolation {
         }
         var out: [UInt8] = []
         var rest = bytes
+        let lastBrace = bytes.lastIndex(of: UInt8(ascii: "}"))
         while let dollar = rest.firstIndex(of: UInt8(ascii: "$")) {
             out += rest[..<dollar]
             rest = rest[(dollar + 1)...]
@@ -32,7 +33,9 @@ struct Interpolation {
                 out.append(UInt8(ascii: "$"))
                 rest = rest.dropFirst()
             case UInt8(ascii: "{"):
-                if let end = Interpolation.end(of: rest),
+                // These two checks keep the rest of a malformed text from being searched again and again.
+                if Interpolation.beginsVariable(rest), let lastBrace, lastBrace > rest.startIndex,
+                    let end = Interpolation.end(of: rest),
                     let value = try braced(rest[(rest.startIndex + 1)..<end], depth)
                 {
                     out += value
@@ -42,7 +45,7 @@ struct Interpolation {
                 }
             default:
                 let name = Interpolation.name(rest)
-                if name.isEmpty { try keepDollar(&out, bytes) } else { out += found(name).utf8 }
+                out += (name.isEmpty ? "$" : found(name)).utf8
                 rest = rest.dropFirst(name.count)
             }
             guard out.count <= Limits.composeTextBytesMaximum else {
@@ -57,23 +60,41 @@ struct Interpolation {
     private func keepDollar(_ out: inout [UInt8], _ bytes: ArraySlice<UInt8>) throws(ConfigurationError) {
         guard isLenient else {
             throw ConfigurationError(
-                "\"\(String(decoding: bytes.prefix(80), as: UTF8.self))\" has a $ that begins no variable",
+                "\"\(String(decoding: bytes.prefix(80), as: UTF8.self))\" has a ${ that begins no variable",
                 fix: "write $$ for a plain $, and ${NAME} or ${NAME:-default} for a variable")
         }
         out.append(UInt8(ascii: "$"))
     }
 
-    /// Where the brace ends that stands first.
+    /// Whether a name follows the brace that stands first, and then the closing one or an operator.
+    private static func beginsVariable(_ bytes: ArraySlice<UInt8>) -> Bool {
+        let name = name(bytes.dropFirst())
+        let rest = bytes.dropFirst(1 + name.count)
+        return !name.isEmpty
+            && ["}", "-", "+", "?", ":-", ":+", ":?"].contains { rest.starts(with: $0.utf8) }
+    }
+
+    /// The brace that closes the first one, as docker compose finds it: all braces count, but for one directly behind an
+    /// opening one. Where they don't come out even, it is the last one of the line.
     private static func end(of bytes: ArraySlice<UInt8>) -> Int? {
         var depth = 0
-        var before: UInt8 = UInt8(ascii: "$")
+        var last: Int?
+        var isPassedOver = false
         for index in bytes.indices {
-            if bytes[index] == UInt8(ascii: "{"), before == UInt8(ascii: "$") { depth += 1 }
-            if bytes[index] == UInt8(ascii: "}") { depth -= 1 }
-            if depth == 0 { return index }
-            before = bytes[index]
+            let byte = bytes[index]
+            if byte == UInt8(ascii: "\n"), let last { return last }
+            if byte == UInt8(ascii: "}") { last = index }
+            if isPassedOver {
+                isPassedOver = false
+            } else if byte == UInt8(ascii: "{") {
+                depth += 1
+                isPassedOver = true
+            } else if byte == UInt8(ascii: "}") {
+                depth -= 1
+                if depth == 0 { return index }
+            }
         }
-        return nil
+        return last
     }
 
     /// What stands between the braces: `NAME`, and one of `:-`, `-`, `:?`, `?`, `:+` and `+` with a text. Nil for anything

@@ -76,26 +76,37 @@ package enum Procfile {
     }
 }
 
-/// A file of variables as foreman, docker and systemd read them: `NAME=value` a line, with or without quotes.
+/// The `.env` beside a Procfile, as foreman reads it: `NAME=value` a line, with or without quotes. `$` is a plain letter.
 package enum VariablesFile {
-    /// - Parameter takesNotes: whether `# …` behind a closing quote is no part of the value.
-    package static func read(_ text: String, takesNotes: Bool = false) -> [String] {
-        text.split(whereSeparator: \.isNewline).compactMap { line in
+    package static func read(_ text: String) -> [String] {
+        var variables: [String] = []
+        var lines = text.lines[...]
+        while let line = lines.popFirst() {
             var rest = line.drop { $0 == " " || $0 == "\t" }
             if rest.hasPrefix("export ") { rest = rest.dropFirst("export ".count) }
             guard !rest.hasPrefix("#"), !rest.hasPrefix(";"), let equals = rest.firstIndex(of: "=") else {
-                return nil
+                continue
             }
             let name = rest[..<equals].filter { !$0.isWhitespace }
             var value = rest[rest.index(after: equals)...].drop { $0 == " " || $0 == "\t" }
+            // A quote that this line leaves open goes on, as that of a key or a certificate does.
+            if let quote = value.first, quote == "\"" || quote == "'", !value.dropFirst().contains(quote),
+                let end = lines.firstIndex(where: { $0.contains(quote) }),
+                lines[end].last(where: { !$0.isWhitespace }) == quote,
+                lines[end].count(where: { $0 == quote }) == 1
+            {
+                value = ([value] + lines[...end]).joined(separator: "\n")[...]
+                lines = lines[(end + 1)...]
+            }
             while let last = value.last, last.isWhitespace { value.removeLast() }
-            if takesNotes { value = withoutNote(value) }
+            value = withoutNote(value)
             if let quote = value.first, quote == "\"" || quote == "'", value.count > 1, value.last == quote {
                 value = value.dropFirst().dropLast()
-                if quote == "\"" { return "\(name)=\(unescaped(value))" }
+                if quote == "\"" { value = unescaped(value)[...] }
             }
-            return name.isEmpty ? nil : "\(name)=\(value)"
+            if !name.isEmpty { variables.append("\(name)=\(value)") }
         }
+        return variables
     }
 
     /// `"x"` of `"x"  # note`.

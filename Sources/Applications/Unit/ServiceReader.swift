@@ -42,6 +42,12 @@ package struct ServiceReader {
         do throws(FileNote) {
             try reader.file.add(text)
             for dropIn in UnitDropIns.of(unit, in: folder, host) {
+                guard dropIn.text.utf8.count <= Limits.configurationBytesMaximum else {
+                    throw FileNote(
+                        1,
+                        "its drop-in \(dropIn.file) is longer than \(Limits.configurationBytesMaximum) bytes",
+                        fix: "shorten it")
+                }
                 try reader.file.add(dropIn.text, dropIn: dropIn.file)
             }
             try reader.read(holder: holder)
@@ -124,7 +130,13 @@ package struct ServiceReader {
                     entry.line, "the EnvironmentFile \(path) can't be read",
                     fix: "make it, or put a - before it")
             }
-            for variable in VariablesFile.read(String(decoding: content, as: UTF8.self)) { set(variable) }
+            guard content.count <= Limits.configurationBytesMaximum else {
+                throw FileNote(
+                    entry.line,
+                    "the EnvironmentFile \(path) is longer than \(Limits.configurationBytesMaximum) bytes",
+                    fix: "keep variables alone in it")
+            }
+            for variable in EnvironmentFile.read(String(decoding: content, as: UTF8.self)) { set(variable) }
         }
         for entry in file.list("Service", "UnsetEnvironment") {
             for name in UnitText.words(entry.value) { variables[String(name.prefix { $0 != "=" })] = nil }

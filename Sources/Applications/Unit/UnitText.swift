@@ -170,12 +170,14 @@ enum UnitText {
         var rest = text.filter { $0 != " " }[...]
         guard !rest.isEmpty else { return nil }
         while !rest.isEmpty {
-            let digits = rest.prefix { $0.isASCII && $0.isNumber }
+            let digits = rest.prefix { $0.isASCII && $0.isNumber || $0 == "." }
             let name = rest.dropFirst(digits.count).prefix { $0.isLetter }
-            guard let count = UInt32(digits), let unit = units.first(where: { $0.0 == name })?.1 else {
+            guard let count = Double(digits), count < 0x1p32,
+                let unit = units.first(where: { $0.0 == name })?.1
+            else {
                 return nil
             }
-            total = min(total + UInt64(count) * unit, 365 * 86_400_000)
+            total = min(total + UInt64((count * Double(unit)).rounded()), 365 * 86_400_000)
             rest = rest.dropFirst(digits.count + name.count)
         }
         return .milliseconds(total)

@@ -26,7 +26,7 @@ struct AppliedCompose {
             plan = ComposePlan(
                 project, surroundings,
                 host: ComposeHost(
-                    freePort: ports.free, stateRelay: [ProgramSearch.own("mesh") ?? "mesh", StateRelay.verb],
+                    freePort: ports.free, stateRelay: StateRelay.command,
                     trustDomain: trustDomain))
         } catch {
             throw ConfigurationFailure(
@@ -40,14 +40,13 @@ struct AppliedCompose {
                     workload, called: "the service \(workload.service)", source: folder.files[0],
                     folder: plan.project.folder, way: ", by a file in a volume"))
         }
+        SharedVolumes.complete(&workloads, in: place)
+        GrantedFiles.mark(&workloads, in: place)
     }
 
-    /// A path that isn't there becomes a folder, but hardly where it has a file's name.
     private static func missingFiles(of workload: ComposeWorkload) -> [ComposeFinding] {
         workload.hostPaths.compactMap { place in
-            let name = place.path.split(separator: "/").last ?? ""
-            let isFile = name.dropFirst().contains(".") && !name.hasSuffix(".d")
-            guard FileStatus(place.path) == nil, isFile || !place.isMade else { return nil }
+            guard !place.isMade, FileStatus(place.path) == nil else { return nil }
             return ComposeFinding(
                 file: place.file, line: place.line, key: "services.\(workload.service)",
                 fate: .refused(

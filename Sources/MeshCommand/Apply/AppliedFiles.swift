@@ -233,6 +233,7 @@ struct AppliedFiles {
 
     mutating func takeImages(in paths: MeshPaths, pulls: Bool, isAnew: Bool) throws(Complaint) {
         try AppliedImages.complete(&workloads, in: paths, pulls: pulls, isAnew: isAnew)
+        SharedVolumes.complete(&workloads, in: paths)
     }
 
     private static func realPath(_ path: String) throws(Complaint) -> String {

@@ -34,7 +34,7 @@ struct AppliedPrograms {
                 try refuseNameless(text)
                 return nil
             }
-            let programs = try Procfile.read(text, variables: try variables())
+            let programs = try Procfile.read(try ComposeFolder.text(path) ?? text, variables: try variables())
             let name = folder.split(separator: "/").last.map(String.init) ?? "default"
             return try programs.map { try workload($0, namespace: ProgramName.label(name)) }
         } catch let note as FileNote {
@@ -58,18 +58,7 @@ struct AppliedPrograms {
 
     /// Of the folder's `.env`.
     private func variables() throws -> [String] {
-        let file = folder + "/.env"
-        guard FileStatus(file)?.isFolder == false else { return [] }
-        let bytes = try FileContent.read(file, atMost: Limits.composeFileBytesMaximum + 1)
-        do throws(ConfigurationProblem) {
-            guard bytes.count <= Limits.composeFileBytesMaximum else {
-                throw ConfigurationProblem(
-                    line: 1, "the file is longer than \(Limits.composeFileBytesMaximum) bytes",
-                    fix: "keep variables alone in it")
-            }
-            return VariablesFile.read(
-                String(decoding: try SavedText.utf8(bytes), as: UTF8.self), takesNotes: true)
-        } catch { throw ConfigurationFailure(file: file, problems: [error]) }
+        try ComposeFolder.text(folder + "/.env").map(VariablesFile.read) ?? []
     }
 
     private static func host() -> HostFacts {
@@ -79,9 +68,12 @@ struct AppliedPrograms {
             userName: entry.map { String(cString: $0.pointee.pw_name) } ?? "\(geteuid())", userID: geteuid(),
             home: entry.map { String(cString: $0.pointee.pw_dir) } ?? "/",
             read: { path in
-                guard let bytes = try? FileContent.read(path, atMost: Limits.configurationBytesMaximum) else {
+                // One more byte tells a file that is too long.
+                guard let bytes = try? FileContent.read(path, atMost: Limits.configurationBytesMaximum + 1)
+                else {
                     return nil
                 }
+                guard bytes.count <= Limits.configurationBytesMaximum else { return bytes }
                 return (try? SavedText.utf8(bytes)) ?? bytes
             }, list: entries(of:))
     }

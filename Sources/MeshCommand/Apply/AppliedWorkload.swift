@@ -14,6 +14,8 @@ struct AppliedWorkload {
     var compose: ComposeWorkload?
     /// Its health isn't to be asked for, not even by what its image says.
     var isUnchecked = false
+    /// A secret or config that mesh has written for it has another content than the file gives it now.
+    var hasStaleFiles = false
 }
 
 extension AppliedWorkload {

@@ -11,6 +11,9 @@ struct ComposeNeeds {
     let isAnew: Bool
 
     func complete(_ workloads: [AppliedWorkload]) throws(Complaint) {
+        // With --pull, a workload's own image is fetched below.
+        let followed = workloads.filter { !isAnew || $0.configuration.image.name.isEmpty }
+        ImageStore(paths: paths).follow(followed.flatMap { $0.compose?.followedImages ?? [] })
         var fetched: Set<String> = []
         for workload in workloads where !workload.configuration.image.name.isEmpty {
             let pulling = workload.compose?.pulling ?? .whenMissing
@@ -21,6 +24,8 @@ struct ComposeNeeds {
             if workload.build != nil { try build(workload) }
             for file in workload.files { try keep(file, of: workload.configuration.workload.namespace) }
         }
+        try SharedVolumes.adopt(workloads, in: paths)
+        BindFolders.make(workloads, in: paths)
     }
 
     // MARK: Images
@@ -41,9 +46,7 @@ struct ComposeNeeds {
             do throws(Complaint) { _ = try store.bring(ImageSource(of: name), as: name) } catch {
                 // A file's habit is no reason to stay down while a registry is away.
                 guard !isAnew, store.image(name) != nil else { throw error }
-                StandardError.write(
-                    "mesh: \(name.familiar) can't be fetched anew, and the one that is here is used: \(error.what)\n"
-                )
+                store.warnOfStale(name, error)
             }
         }
     }

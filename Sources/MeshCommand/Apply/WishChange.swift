@@ -23,7 +23,8 @@ enum WishChange: Equatable {
             self = .restart(["its config"])
             return
         }
-        let found = SpecDifference(from: old, before, to: new.wish, new.configuration)
+        let found = SpecDifference(
+            from: old, before, to: new.wish, new.configuration, hasStaleFiles: new.hasStaleFiles)
         if !found.fixed.isEmpty {
             self = .restart(found.fixed)
         } else {

@@ -36,6 +36,36 @@ enum SavedText {
         return utf8.starts(with: mark) ? Array(utf8.dropFirst(mark.count)) : utf8
     }
 
+    /// The text of a file that is read line by line, with `\n` for each kind of line end. Only its comments may have
+    /// bytes of another encoding.
+    static func text(_ bytes: [UInt8], atMost limit: Int) throws(ConfigurationProblem) -> String {
+        guard bytes.count <= limit else {
+            throw ConfigurationProblem(
+                line: 1, "the file is longer than \(limit) bytes", fix: "split it, or name another")
+        }
+        let plain = withPlainLineEnds(try utf8(bytes))
+        if let text = String(validating: plain, as: UTF8.self) { return text }
+        for (index, line) in plain.split(separator: 10, omittingEmptySubsequences: false).enumerated() {
+            let comment = line.indices.first {
+                line[$0] == UInt8(ascii: "#") && ($0 == line.startIndex || " \t".utf8.contains(line[$0 - 1]))
+            }
+            guard String(validating: line[..<(comment ?? line.endIndex)], as: UTF8.self) == nil else {
+                continue
+            }
+            throw ConfigurationProblem(
+                line: index + 1, "the line holds bytes that are not UTF-8 text", fix: "save the file as UTF-8"
+            )
+        }
+        return String(decoding: plain, as: UTF8.self)
+    }
+
+    private static func withPlainLineEnds(_ bytes: [UInt8]) -> [UInt8] {
+        guard bytes.contains(13) else { return bytes }
+        return bytes.indices.compactMap { index in
+            bytes[index] != 13 ? bytes[index] : index + 1 < bytes.count && bytes[index + 1] == 10 ? nil : 10
+        }
+    }
+
     /// The byte-order mark in UTF-8.
     private static let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
 

@@ -30,20 +30,36 @@ package enum YAMLText {
 
     /// `text` as a YAML scalar: plain where no reader can take it for something else.
     static func scalar(_ text: String) -> String {
-        let words = ["true", "false", "yes", "no", "on", "off", "null", "y", "n"]
-        let plain = text.utf8.allSatisfy {
-            switch $0 {
-            case UInt8(ascii: "a")...UInt8(ascii: "z"), UInt8(ascii: "A")...UInt8(ascii: "Z"),
-                UInt8(ascii: "0")...UInt8(ascii: "9"):
-                true
-            default: "-_./:=+".utf8.contains($0)
-            }
+        var text = text
+        let (isPlain, needsEscapes) = text.withUTF8(kind)
+        if isPlain, text.utf8.count > 5 || !reserved.contains(text.lowercased()), !text.hasPrefix("---") {
+            return text
         }
-        let isPlain =
-            plain && !text.isEmpty && !words.contains(text.lowercased())
-            && !text.hasPrefix(":") && !text.hasSuffix(":") && text != "-" && !text.hasPrefix("---")
-            && text != "..." && text != "="
-        return isPlain ? text : "\"\(text.unicodeScalars.map(escaped).joined())\""
+        return "\"" + (needsEscapes ? text.unicodeScalars.map(escaped).joined() : text) + "\""
+    }
+
+    /// Texts that mean something else without quotes.
+    private static let reserved: Set<String> = [
+        "true", "false", "yes", "no", "on", "off", "null", "y", "n", "-", "...", "=",
+    ]
+
+    /// For each byte: 0 where a plain scalar may have it, 1 where it needs quotes, 2 where it may need an escape.
+    private static let ranks: [UInt8] = (0...UInt8.max).map { byte in
+        if !(0x20..<0x7F).contains(byte) || "\"\\".utf8.contains(byte) { return 2 }
+        let letter = Character(Unicode.Scalar(byte))
+        return letter.isLetter || letter.isNumber || "-_./:=+".contains(letter) ? 0 : 1
+    }
+
+    /// A large project has millions of scalars, and so this looks at each byte once.
+    private static func kind(_ bytes: UnsafeBufferPointer<UInt8>) -> (isPlain: Bool, needsEscapes: Bool) {
+        guard let start = bytes.baseAddress, !bytes.isEmpty else { return (false, false) }
+        let (count, ranks, colon) = (bytes.count, ranks, UInt8(ascii: ":"))
+        var (index, found): (Int, UInt8) = (0, 0)
+        while index < count {
+            found |= ranks[Int(start[index])]
+            index += 1
+        }
+        return (found == 0 && start[0] != colon && start[count - 1] != colon, found > 1)
     }
 
     private static func escaped(_ scalar: Unicode.Scalar) -> String {

@@ -79,6 +79,7 @@ struct ImageStore {
         try keep(layout, at: "\(paths.imageLayoutsFolder)/\(stored.hash)")
         if takesName {
             try give(name, to: stored)
+            if source.registry != nil { noteFetched(stored, as: name) }
         } else {
             try write(stored, to: paths.imageFile(name, pinned: stored.digest))
         }
@@ -166,6 +167,7 @@ struct ImageStore {
         guard let name = try? ImageName(parsing: image.name), unlink(paths.imageFile(name)) == 0 else {
             throw ImageTrouble.unwritable(image.name)
         }
+        unlink(originLink(name))
     }
 
     private func isRunning(_ image: StoredImage) -> Bool {

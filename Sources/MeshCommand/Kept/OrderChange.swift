@@ -84,6 +84,7 @@ enum OrderChange {
         guard !isEnd else {
             try hosts.waitUntilEnded(sent + sent.map(\.door))
             try GatewayWait(hosts: hosts).untilClosed(sent)
+            if self == .remove { GrantedFiles.removeSecrets(of: specs, in: hosts.runner.paths) }
             for name in names { outcomes.add(name, self == .stop ? "has ended" : "is removed") }
             return
         }

@@ -1,5 +1,6 @@
 // What a wish says of places and of what a host must have, from its config.
 
+import Applications
 import Glibc
 import Primitives
 import SidecarProtocol
@@ -40,7 +41,19 @@ enum AppliedPlaces {
         of workload: AppliedWorkload, after former: Wish? = nil, in scope: OrderScope, _ paths: MeshPaths
     ) -> [AppliedWorkload] {
         PublishingDoor(scope: scope, paths: paths)
-            .split(scope == .host ? workload : carrying(workload, paths), after: former)
+            .split(scope == .host ? withOwnFiles(workload, paths) : carrying(workload, paths), after: former)
+    }
+
+    /// Secrets and configs that mesh has written stand in the spec, so that a version that comes back has its own again.
+    /// Only root can write them anew with another owner.
+    private static func withOwnFiles(_ applied: AppliedWorkload, _ paths: MeshPaths) -> AppliedWorkload {
+        var workload = applied
+        var room = carriedBytesMaximum / 16
+        for kept in applied.compose?.files ?? [] where geteuid() == 0 || kept.owner ?? "0:0" == "0:0" {
+            let place = paths.volumeFolder(kept.name, of: applied.wish.workload.namespace)
+            if let file = file(place, as: kept.name, &room) { workload.wish.files.append(file) }
+        }
+        return workload
     }
 
     /// What another host lacks comes along, where it is small; of the rest it is said that it has to be there.

@@ -16,36 +16,26 @@ struct ComposeDocument {
     private let source: ComposeSource
     private var count = 0
 
-    private typealias Roots = (Parser) throws -> [Node]
-
+    /// The documents of a compose file that aren't empty; at least one.
+    ///
     /// - Throws: `FileNote` with the file's path.
-    static func read(_ bytes: [UInt8], _ source: ComposeSource) throws(FileNote) -> ComposeValue {
-        let found = try read(bytes, source) { try $0.singleRoot().map { [$0] } ?? [] }
-        guard let root = found.first else {
+    static func read(_ bytes: [UInt8], _ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
+        let found = try readAll(bytes, source).filter { if case .null = $0.content { false } else { true } }
+        guard !found.isEmpty else {
             throw FileNote(
                 1, ConfigurationError("the file is empty", fix: "begin with \"services:\""), file: source.path
             )
         }
-        return root
+        return found
     }
 
     /// All documents of a file, as Kubernetes' manifests have them.
     static func readAll(_ bytes: [UInt8], _ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
-        try read(bytes, source) { parser in
-            var roots: [Node] = []
-            while let root = try parser.nextRoot() { roots.append(root) }
-            return roots
-        }
-    }
-
-    private static func read(
-        _ bytes: [UInt8], _ source: ComposeSource, _ roots: Roots
-    ) throws(FileNote) -> [ComposeValue] {
         do throws(ConfigurationProblem) {
-            return try compose(bytes, source, roots)
+            return try compose(bytes, source)
         } catch {
             // Spaces of another kind, where these are what is wrong.
-            if let plain = SavedText.withPlainSpaces(bytes), let values = try? compose(plain, source, roots) {
+            if let plain = SavedText.withPlainSpaces(bytes), let values = try? compose(plain, source) {
                 return values
             }
             throw FileNote(error.line, error.error, file: source.path)
@@ -53,7 +43,7 @@ struct ComposeDocument {
     }
 
     private static func compose(
-        _ bytes: [UInt8], _ source: ComposeSource, _ roots: Roots
+        _ bytes: [UInt8], _ source: ComposeSource
     ) throws(ConfigurationProblem) -> [ComposeValue] {
         guard bytes.count <= Limits.composeFileBytesMaximum else {
             throw ConfigurationProblem(
@@ -67,7 +57,11 @@ struct ComposeDocument {
             let parser = try Parser(yaml: text, resolver: .basic, encoding: .utf8)
             return try withExtendedLifetime(parser) {
                 var document = ComposeDocument(source: source)
-                return try roots(parser).map { try document.value($0, within: 1, depth: 0) }
+                var values: [ComposeValue] = []
+                while let root = try parser.nextRoot() {
+                    values.append(try document.value(root, within: 1, depth: 0))
+                }
+                return values
             }
         } catch let problem as ConfigurationProblem {
             throw problem
@@ -80,10 +74,6 @@ struct ComposeDocument {
 
     private static func problem(_ error: YamlError, in text: String) -> ConfigurationProblem {
         switch error {
-        case .composer(_, let problem, let mark, _) where problem.contains("another document"):
-            ConfigurationProblem(
-                line: mark.line, "a second document begins",
-                fix: "put it into a file of its own, and name both by -f")
         case .composer(_, let problem, let mark, _) where problem.contains("alias"):
             ConfigurationProblem(
                 line: mark.line, "an alias (*name) has no anchor (&name) before it",
@@ -94,6 +84,7 @@ struct ComposeDocument {
 
     /// Many anchors, and a key that is an alias or a collection.
     private static func refuseBombs(_ bytes: [UInt8]) throws(ConfigurationProblem) {
+        guard bytes.contains(UInt8(ascii: "*")) else { return }
         var anchors = 0
         var aliases = 0
         var complexKey: Int?

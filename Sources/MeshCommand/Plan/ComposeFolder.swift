@@ -65,15 +65,14 @@ struct ComposeFolder {
         return folder.isEmpty ? "/" : String(folder)
     }
 
-    /// `compose.override.yaml` beside `compose.yaml`, with either ending.
+    /// `compose.override.yaml` beside `compose.yaml`, in any of the spellings of both.
     private static func override(of path: String) -> [String] {
-        guard let name = names.first(where: { path.hasSuffix("/" + $0) }), let dot = name.lastIndex(of: ".")
-        else {
-            return []
+        guard names.contains(where: { path.hasSuffix("/" + $0) }) else { return [] }
+        let base = path[...(path.lastIndex(of: "/") ?? path.startIndex)]
+        let paths = ["compose", "docker-compose"].flatMap {
+            ["\(base)\($0).override.yml", "\(base)\($0).override.yaml"]
         }
-        let base = path.dropLast(name.count) + name[..<dot]
-        return [".yml", ".yaml"].map { "\(base).override\($0)" }.filter { FileStatus($0) != nil }.prefix(1)
-            .map { $0 }
+        return paths.first { FileStatus($0) != nil }.map { [$0] } ?? []
     }
 
     /// Whether a file is one of compose's, by its keys; what can't be read is one by its name.
@@ -84,9 +83,12 @@ struct ComposeFolder {
         guard words.contains(where: { text.contains(Array($0.utf8)) }) else {
             return names.contains { path.hasSuffix("/" + $0) }
         }
-        guard let root = try? ComposeDocument.read(bytes, source) else {
-            return names.contains { path.hasSuffix("/" + $0) }
-                || text.split(separator: UInt8(ascii: "\n")).contains { $0.starts(with: "services:".utf8) }
+        // A long file isn't parsed twice where its lines say enough.
+        let lines = text.split(separator: UInt8(ascii: "\n"))
+        let has = { (word: String) in lines.contains { $0.starts(with: word.utf8) } }
+        if has("services:"), !has("mesh:"), !has("apiVersion:") { return true }
+        guard let root = try? ComposeDocument.read(bytes, source).first else {
+            return names.contains { path.hasSuffix("/" + $0) } || has("services:")
         }
         return root["mesh"] == nil && root["apiVersion"] == nil && words.contains { root[$0] != nil }
     }
@@ -99,19 +101,18 @@ struct ComposeFolder {
         var missing: [FileNote] = []
         let paths = options.envFile.isEmpty ? [folder + "/.env"] : options.envFile.map(ComposeFolder.whole)
         for path in paths {
-            guard let text = ComposeFolder.text(path) else {
+            guard let text = try ComposeFolder.text(path) else {
                 if options.envFile.isEmpty { continue }
                 throw FileNote(
                     1, ConfigurationError("the file can't be read", fix: "check its name and permissions"),
                     file: path)
             }
-            let known = variables
             do throws(FileNote) {
                 let found = try DotEnv.read(
-                    text, outer: { known[$0] },
+                    text, outer: { shell[$0] }, earlier: variables,
                     missed: { missing.append(FileNote($0.line, $0.error, file: path)) })
                 for variable in found where shell[variable.name] == nil {
-                    variables[variable.name] = variable.value
+                    variables[variable.name] = variable.value ?? variables[variable.name]
                 }
             } catch { throw FileNote(error.line, error.error, file: path) }
         }
@@ -125,7 +126,7 @@ struct ComposeFolder {
         return surroundings
     }
 
-    private static func tree(_ source: ComposeSource) throws(FileNote) -> ComposeValue {
+    private static func tree(_ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
         do {
             // One more byte tells a file that is too long.
             return try ComposeDocument.read(
@@ -139,11 +140,20 @@ struct ComposeFolder {
         }
     }
 
-    private static func text(_ path: String) -> String? {
-        guard FileStatus(path)?.isFolder == false,
-            let bytes = try? FileContent.read(path, atMost: Limits.composeFileBytesMaximum)
-        else { return nil }
-        return String(decoding: (try? SavedText.utf8(bytes)) ?? bytes, as: UTF8.self)
+    /// The text of a file of variables; nil where there is none.
+    static func text(_ path: String) throws(FileNote) -> String? {
+        guard FileStatus(path)?.isFolder == false else { return nil }
+        let bytes: [UInt8]
+        do throws(Complaint) {
+            bytes = try FileContent.read(path, atMost: Limits.composeFileBytesMaximum + 1)
+        } catch {
+            throw FileNote(1, ConfigurationError(error.what, fix: error.fix), file: path)
+        }
+        do throws(ConfigurationProblem) {
+            return try SavedText.text(bytes, atMost: Limits.composeFileBytesMaximum)
+        } catch {
+            throw FileNote(error.line, error.error, file: path)
+        }
     }
 
     private static func whole(_ path: String) -> String {

@@ -2,6 +2,7 @@
 
 import Applications
 import ArgumentParser
+import Primitives
 import SidecarProtocol
 
 struct Plan: Verb {
@@ -185,7 +186,12 @@ enum PlanReport {
                 applied.workloads.map { workload in
                     .object([
                         "workload": .text(workload.configuration.workload.description),
-                        "configuration": .text(String(decoding: workload.wish.configuration, as: UTF8.self)),
+                        "configuration": .text(YAMLText.file(workload.configuration)),
+                        "service": workload.compose.map { .text($0.service) } ?? .null,
+                        "stopTimeoutMilliseconds": workload.compose?.patience.map {
+                            .number(Int($0.milliseconds))
+                        } ?? .null,
+                        "ulimits": .list(workload.wish.preparation.limits.map(limit)),
                         "calls": .list(workload.configuration.calls.map { .text($0.target.description) }),
                         "egress": .list(workload.configuration.egress.map { .text($0.spelling) }),
                         "publish": .list(workload.configuration.publish.map { .text($0.spelling) }),
@@ -194,6 +200,11 @@ enum PlanReport {
             "caddyfile": .text(
                 (applied.compose?.plan.caddyfile ?? "") + (applied.manifests?.plan.caddyfile ?? "")),
         ])
+    }
+
+    private static func limit(_ limit: Preparation.Limit) -> JSON {
+        let ends: [JSON] = [limit.soft, limit.hard].map { $0 == .max ? .null : .number("\($0)") }
+        return .object(["resource": .number(Int(limit.resource)), "soft": ends[0], "hard": ends[1]])
     }
 
     private static func line(_ finding: ComposeFinding) -> JSON {

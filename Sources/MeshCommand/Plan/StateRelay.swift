@@ -1,4 +1,5 @@
 // What runs in place of a service that mesh's own state answers: connections to 6379 are passed on to `state.mesh`.
+// With arguments (`web.shop.mesh:9090`) it does the same for each of these ports, in place of a Kubernetes Service.
 
 import CLinuxShims
 import Glibc
@@ -6,18 +7,23 @@ import Glibc
 enum StateRelay {
     /// How a workload starts it; no verb of the command's own.
     static let verb = "state-relay"
-    private static let port: UInt16 = 6379
+    static var command: [String] { [ProgramSearch.own("mesh") ?? "mesh", verb] }
 
-    static func run() -> Never {
+    /// - Parameter targets: `NAME:PORT`.
+    static func run(_ targets: [String]) -> Never {
         var ends: [Int32] = [-1, -1]
         let type = Int32(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue)
-        guard socketpair(AF_UNIX, type, 0, &ends) == 0, let listener = listener() else {
-            StandardError.write("port \(port) can't be served: \(errorText(errno))\n")
-            exit(1)
+        let hasChannel = socketpair(AF_UNIX, type, 0, &ends) == 0
+        for target in targets.isEmpty ? ["state.mesh:6379"] : targets {
+            guard hasChannel, let port = target.split(separator: ":").last.flatMap({ UInt16($0) }),
+                let listener = listener(port)
+            else {
+                StandardError.write("the port of \(target) can't be served: \(errorText(errno))\n")
+                exit(1)
+            }
+            mesh_send(ends[1], Array(target.utf8), target.utf8.count, [listener], 1)
+            close(listener)
         }
-        let target = Array("state.mesh:\(port)".utf8)
-        mesh_send(ends[1], target, target.count, [listener], 1)
-        close(listener)
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
         let most = max(1, Int(clamping: limit.rlim_cur / 2) - RelayLoop.otherDescriptors)
@@ -27,7 +33,7 @@ enum StateRelay {
     }
 
     /// On all addresses, IPv6's too.
-    private static func listener() -> Int32? {
+    private static func listener(_ port: UInt16) -> Int32? {
         for family in [AF_INET6, AF_INET] {
             let descriptor = socket(
                 family, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue), 0)

@@ -10,9 +10,11 @@ package struct SpecDifference: Hashable, Sendable {
     /// Whether its sidecar has to take something over.
     package let isLive: Bool
 
+    /// - Parameter hasStaleFiles: a secret or config on the disk has another content than the new spec wants. Only that tells
+    ///   of a change where the former spec, of an earlier release, has no hash of them.
     package init(
         from old: Wish, _ oldConfiguration: WorkloadConfiguration, to wish: Wish,
-        _ configuration: WorkloadConfiguration
+        _ configuration: WorkloadConfiguration, hasStaleFiles: Bool = false
     ) {
         var (before, after) = (oldConfiguration, configuration)
         (before.place, after.place) = (old.place, wish.place)
@@ -20,16 +22,37 @@ package struct SpecDifference: Hashable, Sendable {
         isLive = keys.contains { $0.change == .live }
         fixed = keys.filter(\.needsStart).map(\.name)
         if old.folder != wish.folder { fixed.append("its folder") }
-        if old.ownEnvironment != wish.ownEnvironment { fixed.append("its variables") }
+        if old.writtenEnvironment != wish.writtenEnvironment { fixed.append("its variables") }
         if wish.images.differs(from: old.images) { fixed.append("its image") }
         if old.preparation != wish.preparation { fixed.append("what comes before its start") }
-        if old.files != wish.files { fixed.append("its files") }
+        if wish.hasOtherFiles(than: old) || old.filesMark == nil && hasStaleFiles {
+            fixed.append("its files")
+        }
         if old.schedule.isSet != wish.schedule.isSet { fixed.append("schedule") }
         names = keys.map(\.name)
         if old.published != wish.published, !names.contains("publish") { names.append("publish") }
         if old.labels != wish.labels { names.append("labels") }
         if old.patience != wish.patience { names.append("its stop timeout") }
         if old.health != wish.health, !names.contains("health") { names.append("health") }
+    }
+}
+
+extension Wish {
+    /// The variable with a hash of its secrets and configs. Programs of images don't see it.
+    package static let filesMarkName = "MESH_FILES_APPLIED"
+
+    fileprivate var filesMark: String? { environment.first { $0.hasPrefix(Wish.filesMarkName + "=") } }
+
+    /// The variables that its source sets.
+    fileprivate var writtenEnvironment: [String] {
+        ownEnvironment.filter { !$0.hasPrefix(Wish.filesMarkName + "=") }
+    }
+
+    fileprivate func hasOtherFiles(than former: Wish) -> Bool {
+        if let mark = former.filesMark, mark != filesMark { return true }
+        // On one host, earlier releases kept no files in a spec.
+        if former.filesMark == nil, filesMark != nil, former.files.isEmpty { return false }
+        return Set(former.files) != Set(files)
     }
 }
 

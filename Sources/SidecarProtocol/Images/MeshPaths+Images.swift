@@ -47,6 +47,11 @@ extension MeshPaths {
         "\(imageChangesFolder)/kept/\(workload.namespace)/\(workload.name)"
     }
 
+    /// A volume that the image declares, in an instance's folder of changes.
+    package static func imageVolume(at target: String, in changes: String) -> String {
+        "\(changes)/volumes/\(SHA256.hash(Array(target.utf8)).prefix(8).hex)"
+    }
+
     /// Which of them a launch begins with, where a runner keeps several instances.
     package static let instanceNumberName = "MESH_INSTANCE_NUMBER"
 

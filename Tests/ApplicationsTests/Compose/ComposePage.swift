@@ -30,6 +30,19 @@ enum ComposePage {
         | images | fetched where they are missing, and built by `buildah`; `mesh apply --pull` does both anew |
         | volumes | `mesh volume list`, `backup shop/data data.tar.gz`, `restore shop/data data.tar.gz`, `remove`; [copies and moves](DATA.md) |
 
+        ## Differences from docker compose
+
+        Variables, `.env`, commands of one text, overrides, `include` and `extends` are read as docker compose 5.5 reads them, but
+        for these:
+
+        | in the file | docker compose | here |
+        | --- | --- | --- |
+        | `1.10`, `022` or a date, without quotes | `1.1`, `18`, a timestamp | as it is typed |
+        | `NAME= # note` in `.env` | `# note` | empty |
+        | `command: a && b` | `a` alone | all words, with a note |
+        | `environment: {NAME: }` in an included file | ignores that project's `.env` | takes it, as for `- NAME` |
+        | `COMPOSE_PROJECT_NAME` below `volumes:`, for `My.App` | `myapp` | `My.App` |
+
         ## mesh's own keys
 
         `x-mesh` at a service takes the keys of [a workload's own file](CONFIGURATION.md). They stand in place of what the
@@ -135,6 +148,9 @@ enum ComposePage {
             + reasons.map { "| \($0.paths.joined(separator: ", ")) | \($0.what) | \($0.fix) |\n" }.joined()
                 + """
                 | `network_mode: host`, `pid: host`, `privileged: true` | a service has a network and processes of its own | name ports and capabilities |
+                | a bind of a missing file, or a missing device | docker would make a folder in its place | make it; `create_host_path: true` makes a folder of any name |
+                | another `runtime` than runc, a volume's `driver`, NFS in `driver_opts` | only the host can have them | mount it on the host, and name its folder |
+                | more than 256 ports in one entry, more than 257 services in one network, a file of more than 1 MiB | limits of mesh | name fewer, or split it |
 
                 A key that compose doesn't have is refused, too, with the nearest one that it has.
 

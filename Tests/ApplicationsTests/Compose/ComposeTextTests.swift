@@ -19,6 +19,8 @@ import Testing
             ("${SET:+r} ${SET+r} ${EMPTY:+r}${EMPTY+r}${NO+r}", "r r r"), ("$$SET $${SET}", "$SET ${SET}"),
             ("${NO:-${SET}-${NO:-x}}", "v-x"), ("${NO:-a:b/c?d=e}", "a:b/c?d=e"), ("${NO:-{}}", "{}"),
             ("a${NO}b$NO", "ab"), ("${SET:?why}", "v"), ("100%", "100%"),
+            ("^a$ $(date) $1 $", "^a$ $(date) $1 $"), ("${SET:-{\"a\":{\"b\":1}}}!", "v!"),
+            ("${NO:-{\"a\":1}} ${SET}", "{\"a\":1} v"),
         ])
     func forms(text: String, expanded: String) throws {
         #expect(try expand(text) == expanded)
@@ -26,7 +28,7 @@ import Testing
 
     @Test(
         "what is no variable is refused, with what to write",
-        arguments: ["$", "a$ b", "${", "${}", "${A B}", "$(date)", "${1}", "${SET!}"])
+        arguments: ["${", "${}", "${A B}", "${1}", "${SET!}"])
     func refusals(text: String) {
         #expect(throws: ConfigurationError.self) { try expand(text) }
     }
@@ -80,12 +82,28 @@ import Testing
     }
 
     @Test(
-        "a command of one text is split as a shell would",
+        "a value keeps its # and its quotes",
+        arguments: [
+            ("A=#s3cret", "#s3cret"), ("A= # note", ""), (#"A='It\'s \\ on'"#, #"It's \\ on"#),
+            (#"A="\'\a\0101""#, "\\'\u{7}A"), ("A=a\t#b #c", "a\t#b"), ("A=\"x\"# note", "x"),
+        ])
+    func values(line: String, value: String) throws {
+        #expect(try DotEnv.read(line, outer: { _ in nil }).map(\.value) == [value])
+    }
+
+    @Test("a value that goes on behind its closing quote is refused")
+    func behindQuote() {
+        let error = #expect(throws: FileNote.self) { try DotEnv.read(#"A="x" "y""#, outer: { _ in nil }) }
+        #expect(error?.error.what == #""y" stands behind a closing quote"#)
+    }
+
+    @Test(
+        "a command of one text is split as docker compose does",
         arguments: [
             ("a b  c", ["a", "b", "c"]), ("a 'b c' \"d \\\" e\"", ["a", "b c", "d \" e"]),
             ("a\\ b ''", ["a b", ""]),
             ("sh -c \"x && y\"", ["sh", "-c", "x && y"]), ("--a=\"b c\"", ["--a=b c"]), ("", []),
-            ("\"a\\nb\"", ["a\\nb"]),
+            ("\"a\\nb\\.\" 'c\\n'", ["a\nb.", "c\\n"]), ("$(a b) `c d`", ["$(a b)", "`c d`"]),
         ])
     func words(text: String, words: [String]) { #expect(CommandWords.split(text) == words) }
 

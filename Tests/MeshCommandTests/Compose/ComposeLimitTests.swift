@@ -20,6 +20,40 @@ import Testing
         #expect(more.refusals.first?.contains("may have \(Limits.composePortsMaximum)") == true)
     }
 
+    @Test("a network has so many services")
+    func network() throws {
+        func plan(_ count: Int) throws -> ComposePlan {
+            try ComposeFiles.plan("services:\n" + (0..<count).map { "  s\($0): {image: a}\n" }.joined())
+        }
+        #expect(try plan(Limits.configurationListMaximum + 1).refusals == [])
+        #expect(
+            try plan(Limits.configurationListMaximum + 2).refusals.first?.contains("smaller networks") == true
+        )
+    }
+
+    @Test("files are included so many times")
+    func inclusions() throws {
+        func files(_ count: Int) -> [String: String] {
+            [
+                "compose.yaml": "include: [\(String(repeating: "a.yaml, ", count: count))]",
+                "a.yaml": service(""),
+            ]
+        }
+        #expect(try ComposeFiles.plan(files(Limits.composeInclusionsMaximum)).workloads.count == 1)
+        #expect(throws: FileNote.self) { try ComposeFiles.plan(files(Limits.composeInclusionsMaximum + 1)) }
+    }
+
+    @Test("a file of variables has so many bytes, and other encodings in its comments alone")
+    func text() throws {
+        #expect(try SavedText.text(Array("A=1\r\nB=2\r".utf8), atMost: 9) == "A=1\nB=2\n")
+        #expect(throws: ConfigurationProblem.self) { try SavedText.text(Array("A=1".utf8), atMost: 2) }
+        #expect(try SavedText.text(Array("A=1 # ".utf8) + [0xFC], atMost: 9).hasPrefix("A=1"))
+        let error = #expect(throws: ConfigurationProblem.self) {
+            try SavedText.text(Array("\nA=".utf8) + [0xFC], atMost: 9)
+        }
+        #expect(error?.line == 2)
+    }
+
     @Test("values stand so deeply in each other")
     func depth() throws {
         func nested(_ depth: Int) -> String {

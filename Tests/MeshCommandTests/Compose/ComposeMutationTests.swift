@@ -26,6 +26,7 @@ import Testing
             labels: ["traefik.http.routers.w.rule=Host(`a`) && PathPrefix(`/b`)"]
             x-mesh: {egress: [public], names: {x: db}}
           db: {extends: {service: web}, image: b, ulimits: {nofile: {soft: 1, hard: 2}}, tmpfs: /r:size=1k}
+          job: {image: c, volumes_from: [web:ro], pre_start: [{command: a, environment: [A]}]}
           redis: {image: redis, x-mesh: {state: eventual}}
         networks: {n: {internal: true}}
         volumes: {d: {driver_opts: {type: none, o: bind, device: /x}}}

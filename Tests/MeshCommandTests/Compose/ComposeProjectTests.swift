@@ -76,11 +76,64 @@ import Testing
             ("services: {a: {extends: {file: no.yaml, service: a}}}", "can't be read"),
             ("services: {a: {image: \"${X:?say it}\"}}", "say it"), ("- a", "a list"), ("", "empty"),
             ("services:\n\tweb: x", "tab"), ("services: {a: *x}", "no anchor"),
-            ("a: 1\n---\nb: 2", "second document"),
+            ("a: 1\n---\n- b", "a list"),
         ])
     func circles(text: String, words: String) {
         let error = #expect(throws: FileNote.self) { try ComposeFiles.plan(text) }
         #expect(error.map { "\($0.error)".contains(words) } == true, "\(String(describing: error))")
+    }
+
+    @Test("a file adds to what it includes, extends it, and may reach a file by two ways")
+    func inclusions() throws {
+        let plan = try ComposeFiles.plan([
+            "compose.yaml": """
+            include: [a.yaml, b.yaml]
+            services: {db: {ports: ["5432:5432"]}, copy: {extends: db, ports: !reset []}}
+            ---
+            services: {db: {command: }}
+            """,
+            "a.yaml": "include: [c.yaml]", "b.yaml": "include: [c.yaml]",
+            "c.yaml": "services: {db: {image: pg, command: x, volumes: [/data]}}",
+        ])
+        #expect(plan.refusals == [])
+        let (db, copy) = (try #require(plan.configuration("db")), try #require(plan.configuration("copy")))
+        #expect(db.publish.map(\.spelling) == ["5432"] && db.command == [] && db.image.volumes.count == 1)
+        #expect(copy.image.name == "pg:latest" && copy.publish == [] && copy.command == ["x"])
+    }
+
+    @Test("the steps of pre_start run one after the other, between the service's needs and the service")
+    func steps() throws {
+        let plan = try ComposeFiles.plan(
+            """
+            services:
+              db: {image: db}
+              web:
+                image: web
+                user: "7"
+                depends_on: [db]
+                environment: {A: a, B: b}
+                volumes: [/data]
+                ports: ["80:80"]
+                pre_start: [{command: migrate, environment: [B=c]}, {image: tools, command: [chown]}]
+            """)
+        let all = plan.workloads.map(\.configuration)
+        try #require(all.map(\.workload.name) == ["db", "web-pre-start-1", "web-pre-start-2", "web"])
+        #expect(
+            all.map { $0.needs.map(\.condition) } == [
+                [], [.started], [.started, .completed], [.started, .completed, .completed],
+            ])
+        #expect(
+            all[1].image.environment == ["A=a", "B=c"] && all[1].user == .named("7") && all[1].publish == [])
+        #expect(all[2].image.name == "tools:latest" && all[2].user == .automatic)
+        #expect(all[2].image.volumes.map(\.spelling) == ["web_data:/data"])
+    }
+
+    @Test("a port of a range is none that the project names")
+    func ranges() throws {
+        let plan = try ComposeFiles.plan(
+            "services: {a: {image: a, ports: ['8000-8010:80', '8001:81']}, b: {image: b, ports: ['8000:80']}}"
+        )
+        #expect(plan.configuration("a")?.publish.map(\.spelling) == ["8002:80", "8001:81"])
     }
 
     @Test("anchors and merge keys are resolved, and a bomb is refused")
@@ -117,6 +170,15 @@ import Testing
         ]
         #expect(try ComposeFiles.plan(file).workloads[0].configuration.workload.namespace == "a-b")
         #expect(try ComposeFiles.plan(file).workloads[0].configuration.image.name == "a_b:latest")
+        let dotted = try ComposeFiles.plan(
+            """
+            name: My.App
+            services: {web: {image: $COMPOSE_PROJECT_NAME, volumes: ["data:/d"]}}
+            volumes: {data: {name: "${COMPOSE_PROJECT_NAME}-d"}}
+            """
+        ).workloads[0].configuration
+        #expect(
+            dotted.image.name == "myapp:latest" && dotted.image.volumes.map(\.spelling) == ["My.App-d:/d"])
         let given = ["COMPOSE_PROJECT_NAME": "given"]
         #expect(try ComposeFiles.plan(file, variables: given).namespace == "given")
         #expect(try ComposeFiles.plan("services: {web: {image: a}}").namespace == "shop")
