@@ -163,6 +163,7 @@ struct LaunchPreparation {
         var preparation = ImagePreparation(
             configuration: own, paths: paths, account: account, programs: programs,
             instance: instance, keepsChanges: arguments.keepsChanges, isDry: arguments.action != .launch)
+        preparation.scratchBase = configuration.scratchBase(of: instance)
         let first = try preparation.prepare(
             arguments.command.isEmpty ? own.command.map { SystemText($0) } : givenCommand)
         var prepared = [first]

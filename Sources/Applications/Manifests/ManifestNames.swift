@@ -11,6 +11,8 @@ struct ManifestNames {
         var hostName: String?
         /// Of the Service that these are seen through.
         var subdomain: String?
+        /// The program's port for each one that a Service has.
+        var dialled: [ServicePort: UInt16] = [:]
     }
 
     /// A Service with the workloads that it leads to.
@@ -21,6 +23,7 @@ struct ManifestNames {
 
     private(set) var callees: [Callee]
     private(set) var routes: [Route] = []
+    private(set) var relays: [ServiceRelay] = []
     private(set) var findings: [ComposeFinding] = []
     private let objects: ManifestObjects
 
@@ -74,7 +77,8 @@ struct ManifestNames {
         }
         let selector = LabelSelector(plain: wanted)
         let found = callees.indices.filter {
-            callees[$0].object.namespace == service.namespace && selector.matches(callees[$0].member.labels)
+            callees[$0].object.kind != .service && callees[$0].object.namespace == service.namespace
+                && selector.matches(callees[$0].member.labels)
         }
         guard !found.isEmpty else {
             return tell(
@@ -83,29 +87,66 @@ struct ManifestNames {
                     "the Service leads nowhere, since no workload of these files has \(selector.wording); name its file, too"
                 ))
         }
-        for port in service.spec?["ports"]?.items ?? [] {
-            let number = ServicePort(
-                try (port["port"] ?? port).port("port"), try port["protocol"]?.flowProtocol() ?? .tcp)
-            for index in found { try lead(number, port["targetPort"], at: index, service) }
+        var led: [Callee] = []
+        for index in found {
+            var ports: [(port: ServicePort, own: UInt16)] = []
+            for port in service.spec?["ports"]?.items ?? [] {
+                let number = ServicePort(
+                    try (port["port"] ?? port).port("port"), try port["protocol"]?.flowProtocol() ?? .tcp)
+                ports.append(
+                    (number, try ManifestNames.target(port["targetPort"], number, callees[index].member)))
+            }
+            if ports.contains(where: { callees[index].dialled[$0.port] ?? $0.own != $0.own }) {
+                led.append(try relay(ports, to: index, service, isOnly: found.count == 1))
+            } else {
+                for (port, own) in ports { callees[index].lead(port, to: own) }
+                led.append(callees[index])
+            }
         }
-        routes.append(Route(service: service, callees: found.map { callees[$0] }))
+        routes.append(Route(service: service, callees: led))
+        let shared = led.filter { ($0.hostName == nil) && $0.object.spec?["replicas"]?.text ?? "1" != "1" }
+        if service.spec?["clusterIP"]?.text == "None", let first = shared.first {
+            tell(
+                service, "clusterIP",
+                .otherwise(
+                    "the instances of \(first.object.title) share one address; those of a StatefulSet have one each"
+                ))
+        }
     }
 
-    /// A port of the Service's becomes another name for one of the program's.
-    private mutating func lead(
-        _ port: ServicePort, _ target: ComposeValue?, at index: Int, _ service: ManifestObject
-    ) throws(FileNote) {
-        let own = try ManifestNames.target(target, port, callees[index].member)
+    /// A workload has one address, and there a port leads to one of the program's. So a Service that leads it to another one
+    /// gets a workload of its own, which passes connections on. Policies take it for its callee.
+    private mutating func relay(
+        _ ports: [(port: ServicePort, own: UInt16)], to index: Int, _ service: ManifestObject, isOnly: Bool
+    ) throws(FileNote) -> Callee {
         let member = callees[index].member
-        if let other = member.targets[port], other != own {
-            throw (target ?? service.value).note(
-                "another Service leads the port \(port) of \(member.name) to \(other)",
+        let targets = Set(ports.map(\.own)).sorted().map { ServicePort($0, .tcp) }
+        let labels = (isOnly ? [service.name] : []) + ["\(service.name)-to-\(member.name.name)"]
+        let name = labels.compactMap {
+            try? WorkloadName(namespace: service.namespace, name: ProgramName.label($0))
+        }
+        .first { name in !callees.contains { $0.member.name == name } }
+        guard let name, ports.allSatisfy({ $0.port.protocol == .tcp }),
+            targets.allSatisfy({ callees[index].dialled[$0] ?? $0.port == $0.port })
+        else {
+            throw (service.spec?["ports"] ?? service.value).note(
+                "another Service leads one of these ports of \(member.name) elsewhere",
                 fix: "give one of the two another port")
         }
-        if own != port.port { callees[index].member.targets[port] = own }
-        if own == port.port, !member.ports.contains(where: { $0.port == port }) {
-            callees[index].member.ports.append(.init(name: "", port: port))
-        }
+        for target in targets { callees[index].lead(target, to: target.port) }
+        let own = callees[index].member.ports.filter { targets.contains($0.port) }
+        var relay = Callee(
+            object: service, member: PolicyMember(name: name, labels: member.labels, ports: own))
+        for (port, own) in ports { relay.lead(port, to: own) }
+        callees.append(relay)
+        relays.append(
+            ServiceRelay(service: service, name: name, callee: member.name, ports: targets.map(\.port)))
+        tell(
+            service, "ports",
+            .otherwise(
+                "another Service leads the same port of \(member.name.name) elsewhere, and so the workload \(name.name) "
+                    + "passes these connections on"))
+        return relay
     }
 
     /// The program's own port: by number, by its name among the container's ports, or the Service's.
@@ -147,8 +188,11 @@ struct ManifestNames {
             for callee in route.callees {
                 add(route.service.name, of: route.service, .workload(callee.member.name))
             }
-            for callee in route.callees where callee.subdomain == route.service.name {
-                guard let hostName = callee.hostName else { continue }
+            // By these names a sidecar knows that the Service's own has all their addresses.
+            let isGroup = route.service.spec?["clusterIP"]?.text == "None" && route.callees.count > 1
+            for callee in route.callees {
+                let own = callee.subdomain == route.service.name ? callee.hostName : nil
+                guard let hostName = own ?? (isGroup ? callee.member.name.name : nil) else { continue }
                 add("\(hostName).\(route.service.name)", of: route.service, .workload(callee.member.name))
             }
         }
@@ -208,6 +252,14 @@ struct ManifestNames {
         _ policies: NetworkPolicies, _ freePort: ManifestPlan.FreePort
     ) -> [WorkloadName: [Publication]] {
         var found: [WorkloadName: [Publication]] = [:]
+        let named = objects.all(.service).flatMap { $0.spec?["ports"]?.items ?? [] }.compactMap { port in
+            (port["nodePort"]?.text).flatMap { UInt16($0) }.map {
+                ServicePort($0, (try? port["protocol"]?.flowProtocol()) ?? .tcp)
+            }
+        }
+        func free(_ name: WorkloadName, _ open: Publication, _ range: ClosedRange<UInt16>) -> UInt16? {
+            Set(named).freePort(in: range, open.port.protocol) { freePort(name, open, $0) }
+        }
         for route in routes {
             let type = route.service.spec?["type"]?.text ?? "ClusterIP"
             guard type == "NodePort" || type == "LoadBalancer", let callee = route.callees.first else {
@@ -222,7 +274,7 @@ struct ManifestNames {
                 for port in route.service.spec?["ports"]?.items ?? [] {
                     guard
                         let open = try names.publication(
-                            port, route.service, callee.member, policies, freePort)
+                            port, route.service, callee.member, policies, free)
                     else {
                         continue
                     }
@@ -279,5 +331,17 @@ struct ManifestNames {
         }
         guard !ranges.isEmpty else { return allowed }
         return allowed.map { $0.flatMap { network in ranges.compactMap(network.shared) } } ?? ranges
+    }
+}
+
+extension ManifestNames.Callee {
+    /// A port of a Service's becomes another name for one of the program's.
+    fileprivate mutating func lead(_ port: ServicePort, to own: UInt16) {
+        dialled[port] = own
+        if own != port.port {
+            member.targets[port] = own
+        } else if !member.ports.contains(where: { $0.port == port }) {
+            member.ports.append(.init(name: "", port: port))
+        }
     }
 }

@@ -21,8 +21,13 @@ package struct ManifestPlan {
     private var names: Set<WorkloadName> = []
     private var callees: [ManifestNames.Callee] = []
 
-    /// - Parameter documents: of all files, in their order.
-    package init(_ documents: [ComposeValue], namespace: String = "default", freePort: FreePort) {
+    /// - Parameters:
+    ///   - documents: of all files, in their order.
+    ///   - relay: the program that passes connections on, with its first arguments.
+    package init(
+        _ documents: [ComposeValue], namespace: String = "default",
+        relay: [String] = ["mesh", "state-relay"], freePort: FreePort
+    ) {
         objects = ManifestObjects(documents, namespace: namespace)
         findings = objects.findings
         for object in objects.all where !object.kind.isWorkload { look(at: object) }
@@ -32,7 +37,7 @@ package struct ManifestPlan {
         let told = Set(instances.findings.map { "\($0.file):\($0.line) \($0.key)" })
         findings.removeAll { $0.fate == .asWritten && told.contains("\($0.file):\($0.line) \($0.key)") }
         findings += instances.findings
-        join(freePort)
+        join(freePort, relay: relay)
         addRoutes()
         findings = findings.enumerated().sorted {
             ($0.element.file, $0.element.line, $0.offset) < ($1.element.file, $1.element.line, $1.offset)
@@ -176,7 +181,7 @@ package struct ManifestPlan {
 
     // MARK: Whom they call
 
-    private mutating func join(_ freePort: FreePort) {
+    private mutating func join(_ freePort: FreePort, relay: [String]) {
         var services = ManifestNames(callees, objects)
         defer { findings += services.findings }
         let policies: NetworkPolicies
@@ -190,6 +195,7 @@ package struct ManifestPlan {
             return
         }
         let published = services.publications(policies, freePort)
+        workloads += services.relays.map { $0.workload(relay) }
         let members = services.callees.map(\.member)
         var refused: Set<WorkloadName> = []
         for index in workloads.indices {
@@ -208,6 +214,7 @@ package struct ManifestPlan {
             }
             workloads[index].configuration.publish += published[name] ?? []
             if services.findsUnready(name) { workloads[index].configuration.findUnready() }
+            for relay in services.relays { relay.connect(&workloads[index].configuration) }
         }
         for workload in workloads {
             for contradiction in workload.configuration.contradictions() {

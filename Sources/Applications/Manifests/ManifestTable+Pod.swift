@@ -123,7 +123,10 @@ extension ManifestField {
     private static let volumes: [ManifestField] =
         [
             ManifestField("name"),
-            ManifestField("emptyDir", .asWritten, "in memory", .fields(all("medium", "sizeLimit"))),
+            ManifestField(
+                "emptyDir", .asWritten,
+                "on the disk, for as long as the instance stays on its host with the same images, commands and variables; each `subPath` is a folder of its own",
+                .fields(all("medium", "sizeLimit"))),
             ManifestField("hostPath", .asWritten, "", .fields(all("path", "type"))),
             ManifestField(
                 "persistentVolumeClaim", .asWritten,
@@ -134,7 +137,7 @@ extension ManifestField {
                 "secret", .asWritten, "files that are only read", .fields(all("secretName") + chosen)),
             ManifestField("projected", .asWritten, "", .fields(all("sources", "defaultMode"))),
             ManifestField("downwardAPI", .asWritten, "", .fields(all("items", "defaultMode"))),
-            ManifestField("ephemeral", .otherwise("it lies in memory")),
+            ManifestField("ephemeral", .otherwise("it is an emptyDir")),
             ManifestField(
                 "image",
                 .refused("an image can't lie in another one's files", fix: "copy what you need into a volume")
@@ -220,7 +223,10 @@ extension ManifestField {
         [
             ManifestField("name"),
             ManifestField("image") { (pod, value) throws(FileNote) in try pod.readImage(value) },
-            ManifestField("imagePullPolicy") { (pod, value) throws(FileNote) in try pod.readPulling(value) },
+            ManifestField(
+                "imagePullPolicy", .asWritten,
+                "without it, `mesh apply` fetches an image of the tag `latest` again, where that came from a registry"
+            ) { (pod, value) throws(FileNote) in try pod.readPulling(value) },
             ManifestField("securityContext", .asWritten, "", .fields(rights)),
             ManifestField(
                 "resources", .asWritten, "",

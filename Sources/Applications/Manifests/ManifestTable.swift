@@ -189,7 +189,9 @@ extension ManifestField {
                         ManifestField("appProtocol", .withoutEffect(.networks))
                     ])),
             ManifestField(
-                "clusterIP", .asWritten, "`None`, for names of single instances; an address has no effect"),
+                "clusterIP", .asWritten,
+                "`None`: the name has the addresses of all ready workloads, such as the Pods of a StatefulSet. An address has no effect"
+            ),
             ManifestField("externalName"),
             ManifestField("loadBalancerSourceRanges", .asWritten, "whose connections are taken"),
             ManifestField(

@@ -27,7 +27,8 @@ extension NetworkPolicies {
         return Policy(
             namespace: object.namespace, subject: subject,
             ingress: try rules("ingress", "from", types?.contains("Ingress") ?? true),
-            egress: try rules("egress", "to", types?.contains("Egress") ?? (spec?["egress"] != nil)))
+            egress: try rules(
+                "egress", "to", types?.contains("Egress") ?? (spec?["egress"]?.items.isEmpty == false)))
     }
 
     private static func peer(_ value: ComposeValue) throws(FileNote) -> Peer {

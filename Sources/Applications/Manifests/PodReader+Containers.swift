@@ -55,6 +55,7 @@ extension PodReader {
         reader.configuration.place.reserve = PlaceSettings.Reserve()
         reader.configuration.limits = ResourceLimits()
         reader.read(item, by: ManifestField.container, at: "\(place.key).\(given)")
+        reader.probes.expand(reader.variables)
         reader.finishContainer()
         takeOver(reader)
         var program = WorkloadProgram(name: name, command: reader.configuration.command)
@@ -71,7 +72,10 @@ extension PodReader {
         findings += reader.findings
         (files, ports) = (reader.files, reader.ports)
         workload.hostPaths = reader.workload.hostPaths
-        if reader.workload.pulling == .always { workload.pulling = .always }
+        workload.followedImages = reader.workload.followedImages
+        if reader.workload.pulling == .always {
+            workload.followedImages.append(reader.configuration.image.name)
+        }
         configuration.publish = reader.configuration.publish
         let reserve = reader.configuration.place.reserve
         configuration.place.reserve.memory += reserve.memory

@@ -7,7 +7,7 @@ import SidecarProtocol
 enum PodVolume: Hashable {
     /// In memory, of so many bytes at most, or 0.
     case memory(UInt64)
-    /// The same for several containers.
+    /// A folder that several containers share, or that lies on the disk.
     case shared(String, UInt64)
     /// One that mesh keeps for the namespace.
     case kept(String)
@@ -92,7 +92,7 @@ extension PodReader {
             }
             return .kept(claimed)
         }
-        if item["ephemeral"] != nil { return .memory(0) }
+        if item["ephemeral"] != nil { return .shared(scratch(name), 0) }
         if let map = item["configMap"] {
             return try files([(.configMap, map)], "configmap-\(map["name"]?.text ?? name)")
         }
@@ -113,7 +113,15 @@ extension PodReader {
             return .files(files, name: "pod-\(podName)-\(name)")
         }
         // Kinds of disks that have rows are refused by these.
-        return item.entries.count > 1 ? .none : .memory(0)
+        return item.entries.count > 1 ? .none : .shared(scratch(name), 0)
+    }
+
+    /// The name of a folder on the disk that lives as long as its Pod. Each run of a CronJob is another Pod, and so is each
+    /// try of a Job that doesn't restart its containers.
+    private func scratch(_ name: String) -> String {
+        let isOnce =
+            object.kind == .cronJob || isJob && object.pod?["spec"]?["restartPolicy"]?.text != "OnFailure"
+        return (isOnce ? Volume.Scratch.ofLaunch : .ofInstance).rawValue + name
     }
 
     private mutating func emptyFolder(_ order: ComposeValue, _ name: String) throws(FileNote) -> PodVolume {
@@ -125,16 +133,15 @@ extension PodReader {
         let size =
             try order["sizeLimit"].map { (value) throws(FileNote) in try value.memory("sizeLimit") } ?? 0
         let bytes = size > 0 && size < 0x1p60 ? UInt64(size) : 0
-        let isShared = count > 1
-        if order["medium"]?.text != "Memory" {
-            tell(
-                .otherwise(
-                    isShared
-                        ? "\(name) lies in memory"
-                        : "\(name) lies in memory, and is empty whenever the program starts"),
-                line: order.line)
+        guard order["medium"]?.text == "Memory" else {
+            if bytes > 0 { tell(.otherwise("\(name) may grow beyond its sizeLimit"), line: order.line) }
+            return .shared(scratch(name), bytes)
         }
-        return isShared ? .shared(name, bytes) : .memory(bytes)
+        guard containers.count == 1 else { return count > 1 ? .shared(name, bytes) : .memory(bytes) }
+        tell(
+            .otherwise("\(name) lies in memory, and so is empty whenever the program starts"),
+            line: order.line)
+        return .memory(bytes)
     }
 
     private mutating func files(
@@ -237,8 +244,7 @@ extension PodReader {
                 source.0, at: target, isReadOnly: !isMemory && (isReadOnly || source.isReadOnly))
             if case .shared(let name, _) = volume {
                 // Whoever names the same part of it has the same files.
-                mounted.sharing = ([name] + part.split(separator: "/").map(String.init)).joined(
-                    separator: ".")
+                mounted.sharing = try self.name(part.isEmpty ? name : "\(name)/\(part)", item)
                 mounted.isReadOnly = isReadOnly
             }
             configuration.image.volumes.append(mounted)
@@ -342,7 +348,7 @@ enum ManifestData {
             found.append((entry.key, bytes))
         }
         for entry in object.value[plain]?.entries ?? [] {
-            found.removeAll { $0.key == entry.key }
+            if object.value[encoded]?[entry.key] != nil { found.removeAll { $0.key == entry.key } }
             found.append((entry.key, entry.value.isNull ? [] : Array(try entry.value.string(entry.key).utf8)))
         }
         return found

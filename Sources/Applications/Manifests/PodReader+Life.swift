@@ -24,6 +24,14 @@ struct Probes: Hashable {
         (liveness.map { whole($0, restarts: true) }, readiness.map { whole($0, restarts: false) })
     }
 
+    /// Replaces `$(NAME)` in their commands.
+    mutating func expand(_ variables: [String]) {
+        for probe in [\Probes.liveness, \Probes.readiness] {
+            guard case .command(let words)? = self[keyPath: probe]?.test else { continue }
+            self[keyPath: probe]?.test = .command(words.map { ManifestText.expand($0, variables) })
+        }
+    }
+
     private func whole(_ probe: HealthCheck, restarts: Bool) -> HealthCheck {
         var check = probe
         check.restarts = restarts
@@ -174,7 +182,17 @@ extension PodReader {
     // MARK: Times
 
     mutating func readSchedule(_ value: ComposeValue) throws(FileNote) {
-        let text = try value.string("schedule")
+        var fields = try value.string("schedule").split(separator: " ").map(String.init)
+        if fields.count == 5 {
+            // Kubernetes takes a step that is too long for the first value, and */2 days beside a weekday for either.
+            if fields[0] == "*/60" { fields[0] = "0" }
+            if fields[1] == "*/24" { fields[1] = "0" }
+            if ![fields[2], fields[4]].contains(where: { ["*", "?", "*/1"].contains($0) }) {
+                if fields[2].hasPrefix("*/") { fields[2] = "1-31" + fields[2].dropFirst() }
+                if fields[4].hasPrefix("*/") { fields[4] = "0-6" + fields[4].dropFirst() }
+            }
+        }
+        let text = fields.joined(separator: " ")
         try value.checked { () throws(ConfigurationError) in try configuration.schedule.read(text) }
         if !configuration.schedule.isSet {
             throw value.note("the CronJob has no times", fix: "write schedule: \"0 3 * * *\"")
@@ -266,6 +284,7 @@ extension PodReader {
     mutating func readResources(_ value: ComposeValue) throws(FileNote) {
         resources = value
         for (section, name) in [("limits", "limits"), ("requests", "requests")] {
+            try checkResources(value[section], of: section)
             for entry in value[section]?.entries ?? []
             where entry.key.contains("/") && entry.value.text != "0" {
                 throw entry.value.note(

@@ -4,13 +4,26 @@ import Primitives
 import SidecarProtocol
 
 extension PodReader {
+    /// Names each resource of `limits` or `requests` that isn't counted here, and refuses one that Kubernetes doesn't have.
+    mutating func checkResources(_ value: ComposeValue?, of section: String) throws(FileNote) {
+        for entry in value?.entries ?? []
+        where !["memory", "cpu"].contains(entry.key) && !entry.key.contains("/") {
+            guard entry.key == "ephemeral-storage" || entry.key.hasPrefix("hugepages-") else {
+                let near = NearWord.nearest(to: entry.key, among: ["memory", "cpu", "ephemeral-storage"])
+                throw entry.value.note(
+                    section == "limits"
+                        ? "nothing is limited by \(entry.key)" : "there is no resource \(entry.key)",
+                    fix: near.map { "did you mean \($0)?" } ?? "write memory or cpu")
+            }
+            tell(
+                .otherwise("\(entry.key) in \(section) has no effect: only memory and cpu count"),
+                line: entry.line)
+        }
+    }
+
     /// `resources.limits`. 0 is Kubernetes' word for none.
     mutating func readLimits(_ value: ComposeValue?) throws(FileNote) {
         var limits = ResourceLimits()
-        for entry in value?.entries ?? [] where !["memory", "cpu"].contains(entry.key) {
-            guard let near = NearWord.nearest(to: entry.key, among: ["memory", "cpu"]) else { continue }
-            throw entry.value.note("nothing is limited by \(entry.key)", fix: "did you mean \(near)?")
-        }
         if let memory = value?["memory"] {
             let bytes = try memory.memory("memory")
             try memory.checked { () throws(ConfigurationError) in

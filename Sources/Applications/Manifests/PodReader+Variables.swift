@@ -66,9 +66,10 @@ extension PodReader {
                 guard let text = String(validating: entry.bytes, as: UTF8.self), !text.utf8.contains(0) else {
                     continue
                 }
-                ManifestText.set(&variables, prefix + entry.key, text)
+                variables.append("\(prefix)\(entry.key)=\(text)")
             }
         }
+        variables = variables.lastOfEachName
     }
 
     mutating func readVariables(_ value: ComposeValue) throws(FileNote) {

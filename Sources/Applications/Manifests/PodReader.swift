@@ -148,9 +148,14 @@ package struct PodReader {
             throw value.note("\"\(name)\" can't be an image's name", fix: "write it as nginx:1.27")
         }
         configuration.image.name = name
+        let tag = name.split(separator: "/").last?.split(separator: ":").dropFirst().first
+        if !name.contains("@"), tag ?? "latest" == "latest" { workload.followedImages.append(name) }
     }
 
     mutating func readPulling(_ value: ComposeValue) throws(FileNote) {
+        if let index = workload.followedImages.lastIndex(of: configuration.image.name) {
+            workload.followedImages.remove(at: index)
+        }
         switch try value.string("imagePullPolicy") {
         case "Always": workload.pulling = .always
         case "Never": workload.pulling = .never
@@ -193,6 +198,7 @@ package struct PodReader {
         if object.kind == .cronJob, !configuration.schedule.isSet, !findings.contains(where: \.isRefusal) {
             tell(.refused("the CronJob has no times", fix: "add schedule: \"0 3 * * *\""))
         }
+        probes.expand(variables)
         configuration.health = probes.check
         configuration.readiness = probes.ready
         configuration.programs = programs + firstPrograms
@@ -256,10 +262,11 @@ extension ComposeValue {
     /// Bytes. `128m` would be an eighth of one, and means 128Mi.
     func memory(_ key: String) throws(FileNote) -> Double {
         let bytes = try quantity(key)
-        guard bytes > 0, bytes < 1 else { return bytes }
         let text = try string(key)
+        // A cluster itself prints 1.2Gi as 1288490188800m.
+        guard bytes > 0, bytes < (text.last == "m" ? 0x1p20 : 1) else { return bytes }
         throw note(
-            "\(key) \"\(text)\" is less than a byte",
+            "\(key) \"\(text)\" is \(bytes < 1 ? "less than a byte" : "in thousandths of a byte")",
             fix: "write \(text.last == "m" ? String(text.dropLast()) : "512")Mi")
     }
 }

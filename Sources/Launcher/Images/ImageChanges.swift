@@ -5,6 +5,7 @@
 //
 //   upper, work     of the overlay
 //   volumes         those that the image itself asks for
+//   scratch         folders that its programs share on the disk; `scratch-base` says whose they are
 //   base            what `upper` lies over
 //   lock            held for as long as the launcher lives
 //   programs/NAME   the same of further programs that have images of their own
@@ -23,12 +24,13 @@ struct ImageChanges {
 
     var upper: String { folder + "/upper" }
     var work: String { folder + "/work" }
+    var scratch: String { folder + "/scratch" }
 
     /// As the overlay is told of them.
     var inImages: String { String(folder.dropFirst(images.count + 1)) }
 
     func volume(at target: String) -> String {
-        "\(folder)/volumes/\(SHA256.hash(Array(target.utf8)).prefix(8).hex)"
+        MeshPaths.imageVolume(at: target, in: folder)
     }
 
     /// For a plan that is only looked at.
@@ -135,6 +137,21 @@ struct ImageChanges {
             try checked(mkdir(part, mode), "can't make the folder \(part)") { _ in "make room on that disk" }
             // Whatever the caller's umask is: the first becomes the program's root.
             chmod(part, mode)
+        }
+    }
+
+    /// Puts the scratch folders of another version aside.
+    ///
+    /// - Parameter base: nil where this version has none.
+    func renewScratch(over base: String?) throws(LaunchFailure) {
+        guard base != SmallFile.text(scratch + "-base") else { return }
+        if Folders.exists(scratch) {
+            try checked(rename(scratch, "\(scratch).gone-\(getpid())"), "can't put \(scratch) aside")
+        }
+        if let base {
+            try SmallFile.replace(scratch + "-base", Array(base.utf8))
+        } else {
+            unlink(scratch + "-base")
         }
     }
 

@@ -126,6 +126,7 @@ struct ImageMounts {
         var held: [String: Held] = [:]
         for volume in image.volumes {
             guard case .kept(let folder) = volume.source else { continue }
+            if volume.isScratch { try VolumeFilling.makeEmpty(folder) }
             try VolumeFilling.fill(folder, from: root, at: volume.target)
             let volumeHeld = try hold(folder, at: volume.target, isReadOnly: volume.isReadOnly)
             // As in an image. One that root has restored, or filled by hand, may hold some.

@@ -32,7 +32,8 @@ struct SharedMemory: Equatable {
     static func all(_ configuration: WorkloadConfiguration, in folder: String) -> [SharedMemory] {
         var sizes: [String: UInt64] = [:]
         for volume in configuration.images.flatMap(\.volumes) {
-            guard case .memory(let bytes) = volume.source, !volume.sharing.isEmpty, !volume.isDockerSocket
+            guard case .memory(let bytes) = volume.source, !volume.sharing.isEmpty, !volume.isDockerSocket,
+                volume.scratch == nil
             else { continue }
             sizes[volume.sharing] = max(sizes[volume.sharing] ?? 0, bytes)
         }

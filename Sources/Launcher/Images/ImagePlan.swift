@@ -42,6 +42,8 @@ struct MountedVolume: Equatable {
     let source: Source
     let target: String
     let isReadOnly: Bool
+    /// A kept folder that begins empty, and that any user may write.
+    var isScratch = false
 
     /// Where its files are for the launcher.
     var place: String? {

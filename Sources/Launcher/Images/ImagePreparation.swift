@@ -14,6 +14,8 @@ struct ImagePreparation {
     let keepsChanges: Bool
     /// Nothing is made, and nothing pulled.
     let isDry: Bool
+    /// Scratch folders of a former launch stay while this is the same; nil where there are none.
+    var scratchBase: String?
     /// Of several programs the one that this is for, and the changes of the first.
     var part: (name: String, first: ImageChanges)?
 
@@ -28,8 +30,8 @@ struct ImagePreparation {
     func prepare(_ given: [SystemText]) throws(LaunchFailure) -> Prepared {
         let settings = configuration.image
         let (stored, lock) = try find()
-        let volumes = try declaredVolumes()
         let changes = try changes(stored)
+        let volumes = try declaredVolumes(beside: part?.first ?? changes)
         let own = stored.volumes.compactMap { try? ConfigurationGrammar.volumeTarget($0) }
             .filter { target in !volumes.contains { $0.target == target } }
             .map { MountedVolume(source: .kept(changes.volume(at: $0)), target: $0, isReadOnly: false) }
@@ -144,7 +146,9 @@ struct ImagePreparation {
         }
         let base = ([stored.digest] + configuration.image.volumes.map(\.spelling)).joined(separator: "\n")
         if let part { return try ImageChanges(keptOf: part.name, beside: part.first, over: base) }
-        return try ImageChanges(keptOf: configuration.workload, over: base, in: paths)
+        let changes = try ImageChanges(keptOf: configuration.workload, over: base, in: paths)
+        try changes.renewScratch(over: scratchBase.map { $0 + stored.digest })
+        return changes
     }
 
     private func user(_ stored: StoredImage, _ tree: ImageTree) throws(LaunchFailure) -> ImageUser {
@@ -182,13 +186,15 @@ struct ImagePreparation {
 
     // MARK: Volumes
 
-    private func declaredVolumes() throws(LaunchFailure) -> [MountedVolume] {
+    /// - Parameter changes: those of the first program, with the folders that all programs share.
+    private func declaredVolumes(beside changes: ImageChanges) throws(LaunchFailure) -> [MountedVolume] {
         var mounted: [MountedVolume] = []
         for volume in configuration.image.volumes {
             let source: MountedVolume.Source
             switch volume.source {
             case .memory where volume.isDockerSocket:
                 source = .kept(DockerSocket.place(in: paths.instanceFolder(instance)))
+            case .memory where volume.scratch != nil: source = .kept("\(changes.scratch)/\(volume.sharing)")
             case .memory(let size):
                 source =
                     volume.sharing.isEmpty
@@ -208,7 +214,9 @@ struct ImagePreparation {
                 source = Folders.isLink(folder) ? .host(try hostPath(folder)) : .kept(folder)
             }
             mounted.append(
-                MountedVolume(source: source, target: volume.target, isReadOnly: volume.isReadOnly))
+                MountedVolume(
+                    source: source, target: volume.target, isReadOnly: volume.isReadOnly,
+                    isScratch: volume.scratch != nil))
         }
         return mounted
     }
@@ -231,5 +239,18 @@ struct ImagePreparation {
         }
         defer { free(real) }
         return String(cString: real)
+    }
+}
+
+extension WorkloadConfiguration {
+    /// A hash of the programs and their settings, which make one version of a Pod; nil without scratch folders.
+    func scratchBase(of instance: InstanceID) -> String? {
+        let kinds = images.flatMap(\.volumes).compactMap(\.scratch)
+        guard !kinds.isEmpty else { return nil }
+        if kinds.contains(.ofLaunch) { return instance.bytes.hex }
+        let settings = ([self] + programs.map(alone)).map { own in
+            CBOR.array([own.image.item] + own.command.map { .text($0) })
+        }
+        return "\(CBOR.array(settings).shortHash)"
     }
 }

@@ -26,6 +26,18 @@ enum VolumeFilling {
         }
     }
 
+    /// A folder for any user, where there is none. Several programs may make it at the same time.
+    static func makeEmpty(_ folder: String) throws(LaunchFailure) {
+        let former = umask(0)
+        defer { umask(former) }
+        let parent = String(folder[..<(folder.lastIndex(of: "/") ?? folder.startIndex)])
+        for (path, mode): (String, mode_t) in [(parent, 0o700), (folder, 0o777)]
+        where mkdir(path, mode) < 0 && errno != EEXIST {
+            throw LaunchFailure(
+                "can't make the folder \(path): \(errorText(errno))", fix: "make room on that disk")
+        }
+    }
+
     private static func copy(_ source: String, to folder: String) throws(LaunchFailure) {
         guard case .found(let program) = Programs.search(SystemText("cp"), path: Array("/usr/bin:/bin".utf8))
         else {

@@ -26,7 +26,7 @@ struct AppliedManifests {
                 file: error.file ?? files[0], problems: [ConfigurationProblem(line: error.line, error.error)])
         }
         let ports = ComposePorts(place, trustDomain: trustDomain)
-        plan = ManifestPlan(documents, namespace: namespace, freePort: ports.free)
+        plan = ManifestPlan(documents, namespace: namespace, relay: StateRelay.command, freePort: ports.free)
         for workload in plan.workloads {
             missing += workload.hostPaths.filter { !$0.isMade && FileStatus($0.path) == nil }.map { place in
                 ComposeFinding(

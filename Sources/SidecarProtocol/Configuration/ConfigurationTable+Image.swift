@@ -46,7 +46,8 @@ extension ConfigurationKey {
             What lies in the image's files and outlives the program: `data:/var/lib/data`, a volume that mesh keeps for the \
             namespace; `./www:/srv/www:ro`, a folder or file of the host's; `memory:/run:size=64m`, in memory alone; \
             `memory/cache:/cache`, the same, shared by the workload's `programs`; `memory/docker.sock:/var/run/docker.sock`, \
-            mesh's read-only Docker API for the namespace.
+            mesh's read-only Docker API for the namespace; `memory/disk.cache:/cache`, an instance's own folder on the disk, \
+            which outlives restarts (`disk-once.cache` doesn't).
             """,
             value: { .text($0.spelling) },
             replaces: { $0.target == $1.target },
@@ -88,7 +89,8 @@ extension ConfigurationKey {
             """
             Other names by which the program asks for workloads, addresses or hosts outside: `{database: db, printer: \
             192.0.2.7}`. A name that stands twice, `[page=web-a, page=web-b]`, leads to either, and to those that answer \
-            before others. They permit nothing; `calls` and `egress` do.
+            before others; where each also has a name below it (`a.page`), it has all their addresses. \
+            They permit nothing; `calls` and `egress` do.
             """,
             value: { .text($0.spelling) },
             replaces: { $0.name == $1.name },

@@ -63,6 +63,19 @@ package struct Volume: Hashable, Sendable {
     }
 }
 
+extension Volume {
+    /// A shared folder that lies on the disk: `memory/disk.cache:/cache`. Earlier releases keep it in memory.
+    package enum Scratch: String, CaseIterable, Sendable {
+        /// It outlives the ends of an instance's program, until the program's image, command or variables change.
+        case ofInstance = "disk."
+        /// It is empty at each launch.
+        case ofLaunch = "disk-once."
+    }
+
+    /// Nil for any other volume.
+    package var scratch: Scratch? { Scratch.allCases.first { sharing.hasPrefix($0.rawValue) } }
+}
+
 extension ConfigurationGrammar {
     /// `SOURCE:TARGET`, and after another colon docker's options: `ro`, and those that change nothing here.
     package static func volume(_ text: String) throws(ConfigurationError) -> Volume {

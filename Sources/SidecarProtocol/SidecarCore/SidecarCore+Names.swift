@@ -9,6 +9,7 @@ extension SidecarCore {
             let places = services(called: question.name)
             if !places.isEmpty { return effects.append(.answer(query, .services(places))) }
         }
+        if let answer = addresses(ofGroup: question, query) { return effects.append(.answer(query, answer)) }
         var question = question
         question.name = fullName(question.name, query)
         if configuration.hasState, question.name == MeshNames.state {
@@ -67,8 +68,33 @@ extension SidecarCore {
             return callees[workload]?.listeners.isEmpty == false
         }
         let choice = open.isEmpty ? known : open
-        // Questions for IPv4 and for IPv6 take turns themselves, which mustn't be seen here.
-        return choice[Int((query.number &* 0x9E37_79B9_7F4A_7C15) >> 33) % choice.count]
+        return choice[turn(of: query, among: choice.count)]
+    }
+
+    /// Questions for IPv4 and for IPv6 take turns themselves, which mustn't be seen here.
+    private func turn(of query: QueryID, among count: Int) -> Int {
+        Int((query.number &* 0x9E37_79B9_7F4A_7C15) >> 33) % count
+    }
+
+    /// A name of several workloads that each have a name below it, as `db-0.db` is below `db`, has the addresses of all
+    /// that listen, and of this one. Nil for any other name, and for a client that knows none of them yet: its question is
+    /// held as usual.
+    private func addresses(ofGroup question: NameQuestion, _ query: QueryID) -> NameAnswer? {
+        let wantsV6 = question.kind == .aaaa && hasIPv6 && !question.isPaired
+        let targets = configuration.names.filter { $0.name == question.name }.map(\.target)
+        guard question.kind == .a || wantsV6, targets.count > 1, let addresses else { return nil }
+        let below = configuration.names.filter { $0.name.drop { $0 != "." }.dropFirst() == question.name }
+        guard Set(below.map(\.target)).isSuperset(of: targets) else { return nil }
+        var found: [IPAddress] = []
+        for case .workload(let name) in targets
+        where name == configuration.workload || callees[name]?.listeners.isEmpty == false {
+            guard let address = addresses.address(of: name) else { continue }
+            found.append(
+                wantsV6 ? VirtualAddresses.v6(of: address, domain: addresses.domain) : IPAddress(v4: address))
+        }
+        guard !found.isEmpty else { return nil }
+        let first = turn(of: query, among: found.count)
+        return .addresses(Array(found[first...] + found[..<first]))
     }
 
     private func services(called name: String) -> [ServicePlace] {

@@ -24,10 +24,10 @@ enum ManifestPage {
         | | |
         | --- | --- |
         | names | an object is the workload `NAMESPACE/NAME`, and `default` is the namespace of those that name none |
-        | Services | callers know one as `web`, `web.shop`, `web.shop.svc` and `web.shop.svc.cluster.local`, by `WEB_SERVICE_HOST` and `WEB_SERVICE_PORT`, and by questions for `_http._tcp.web` (SRV). It leads to every workload that it selects, and its `port` to their `targetPort` |
+        | Services | callers know one as `web`, `web.shop`, `web.shop.svc` and `web.shop.svc.cluster.local`, by `WEB_SERVICE_HOST` and `WEB_SERVICE_PORT`, and by questions for `_http._tcp.web` (SRV). It leads to every workload that it selects, and its `port` to their `targetPort`. Where two Services lead one TCP port of a workload to two, the later one gets a workload that passes connections on |
         | who calls whom | everybody, as in a cluster, until a NetworkPolicy selects a workload. Only workloads of the files that are applied together know each other |
         | outside | `public` and `lan`, unless a NetworkPolicy says otherwise |
-        | images | fetched where they are missing |
+        | images | fetched where they are missing; at each `mesh apply` for `imagePullPolicy: Always`, and for the tag `latest` unless the image was imported |
         | a ConfigMap or Secret | variables, and files that `mesh apply` writes; up to 1 MiB of them comes along to other hosts. Those that are made by hand have to be a file, too: `kubectl create secret generic keys --from-literal=a=b --dry-run=client -o yaml` |
         | a Pod | a workload. Several containers are its `programs`, with one network, one name and one sidecar: `mesh ps` lists them below it, `mesh logs shop/web --program NAME` prints one's output, `mesh exec -c NAME shop/web sh` runs beside it. The end of a Job's containers is the workload's |
 

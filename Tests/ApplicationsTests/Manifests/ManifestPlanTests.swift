@@ -311,8 +311,8 @@ import Testing
         #expect(web.programs.map(\.isHelper) == [false, false, false, true])
         #expect(
             web.programs[0].image.volumes.map(\.spelling)
-                == ["memory/site:/srv:size=1048576,ro", "memory:/own"])
-        #expect(web.programs[2].image.volumes.map(\.spelling) == ["memory/site:/site:size=1048576"])
+                == ["memory/disk.site:/srv:size=1048576,ro", "memory/disk.own:/own"])
+        #expect(web.programs[2].image.volumes.map(\.spelling) == ["memory/disk.site:/site:size=1048576"])
         #expect(web.programs[0].environment == ["A=b"] && web.programs[1].user == .named("7"))
         // Each container has its own probes, and callers find the Pod while all are ready.
         #expect(web.health == nil && web.readiness == .programs && web.place.reserve.memory == 3 << 20)
