@@ -32,7 +32,7 @@ def closing(text: str, start: int) -> int:
     """Where the brace ends that begins behind the $ at `start`."""
     depth = 0
     for index in range(start + 1, len(text)):
-        if text[index] == "{" and text[index - 1] == "$":
+        if text[index] == "{":
             depth += 1
         elif text[index] == "}":
             depth -= 1
@@ -53,7 +53,7 @@ def expanded(text: str, variables: dict[str, str]) -> str:
         elif found := VARIABLE.match(text, dollar + 1):
             out, index = out + variables.get(found[0], ""), found.end()
         else:
-            raise Unreadable(f"a $ begins no variable: {text[dollar:dollar + 60]}")
+            out, index = out + "$", dollar + 1
     return out + text[index:]
 
 
