@@ -4,6 +4,7 @@
 // at whose names promise one of these.
 
 import Applications
+import ArgumentParser
 import Glibc
 import Primitives
 import SidecarProtocol
@@ -73,7 +74,7 @@ struct AppliedFiles {
         for file in composed { try AlertsFile.refuse(inCompose: file) }
         if !composed.isEmpty {
             let project = try AppliedCompose(
-                composed, options ?? ComposeOptions(), trustDomain: trustDomain, place: place)
+                composed, options ?? ComposeOptions.parse([]), trustDomain: trustDomain, place: place)
             take(project.workloads)
             compose = project
         }
