@@ -76,7 +76,8 @@ final class DiscoveryRelay {
         let search = isSearch ? search(of: datagram.source) : nil
         for (membership, member) in members where membership.group == group {
             guard let socket = isSearch ? search : member else { return }
-            let data = group.rewritten(datagram.data, own: own, as: membership.network.addresses.address)
+            let data = group.rewritten(
+                group.askingGroup(datagram.data), own: own, as: membership.network.addresses.address)
             echoes[DiscoveryRelay.hash(data, RawSocket.localEndpoint(of: socket.descriptor)?.port)] = now
             _ = mesh_send_multicast_by(socket.descriptor, membership.network.device, group == .mdns ? 255 : 2)
             DiscoverySocket.send(data, by: socket.descriptor, to: group.endpoint)
@@ -107,6 +108,7 @@ final class DiscoveryRelay {
         let isEcho =
             sender.address == addresses.address && isRecent(echoes[DiscoveryRelay.hash(data, sender.port)])
         guard !isEcho, inward.take(at: now) else { return }
+        let data = group.askingGroup(data)
         if group.isAnsweredDirectly(data, fromPort: sender.port) {
             guard let socket = standIn(for: sender, as: membership),
                 let local = RawSocket.localEndpoint(of: socket.descriptor)

@@ -23,6 +23,22 @@ package enum DiscoveryGroup: CaseIterable, Sendable {
         self == .mdns ? port != endpoint.port : data.starts(with: "M-SEARCH".utf8)
     }
 
+    /// An mDNS query whose questions all want their answers by multicast (RFC 6762 §5.4). An answer to port 5353 of the asker's
+    /// own address would pass the relay by.
+    package func askingGroup(_ data: [UInt8]) -> [UInt8] {
+        guard self == .mdns, data.count > 12, data[2] & 0x80 == 0 else { return data }
+        var (data, offset) = (data, 12)
+        for _ in 0..<(Int(data[4]) << 8 | Int(data[5])) {
+            // A name is labels, and then a zero or a pointer of two bytes.
+            while offset < data.count, (1..<64).contains(data[offset]) { offset += 1 + Int(data[offset]) }
+            guard offset < data.count else { break }
+            offset += data[offset] == 0 ? 5 : 6
+            guard offset <= data.count else { break }
+            data[offset - 2] &= 0x7F
+        }
+        return data
+    }
+
     /// A message of the workload with the host's address in place of its own, which nobody outside can reach.
     package func rewritten(_ data: [UInt8], own: IPAddress, as host: IPAddress) -> [UInt8] {
         var data = data

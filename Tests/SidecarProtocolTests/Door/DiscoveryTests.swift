@@ -21,6 +21,18 @@ struct DiscoveryTests {
         #expect(notice == Array("http://192.168.1.7:80/ http://10.198.1.23/".utf8))
     }
 
+    @Test("questions of mDNS ask for answers to the group, and cut ones stay as long as they were")
+    func questions() {
+        func query(_ bit: UInt8) -> [UInt8] {
+            let header: [UInt8] = [0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0]
+            return header + [1, 0x80, 0, 0, 12, bit, 1, 0xC0, 12, 0, 1, bit, 1]
+        }
+        #expect(DiscoveryGroup.mdns.askingGroup(query(0x80)) == query(0))
+        for count in query(0).indices {
+            #expect(DiscoveryGroup.mdns.askingGroup(Array(query(0x80).prefix(count))).count == count)
+        }
+    }
+
     @Test("a changed packet is read or refused")
     func mutations() throws {
         let datagram = DiscoveryDatagram(
@@ -32,6 +44,7 @@ struct DiscoveryTests {
             { bytes in
                 guard let read = DiscoveryDatagram(packet: bytes) else { return }
                 precondition(DiscoveryDatagram(packet: read.packet) == read)
+                precondition(DiscoveryGroup.mdns.askingGroup(read.data).count == read.data.count)
                 precondition(
                     DiscoveryGroup.mdns.rewritten(read.data, own: Self.own, as: Self.host).count
                         == read.data.count)
