@@ -78,9 +78,10 @@ class Place:
             if len(words) > 2 and "/swift/" in words[2]:
                 shutil.copy2(words[2], place)
 
-    def enter(self, command):
+    def enter(self, command, folder=None):
+        """`folder`: for one of several runs, with a link `mesh` to the staged executables."""
         return ["unshare", "--mount", "--pid", "--net", "--uts", "--ipc", "--fork", "--kill-child",
-                "--propagation", "private", "bash", f"{HERE}/enter", self.folder, self.root, *command]
+                "--propagation", "private", "bash", f"{HERE}/enter", folder or self.folder, self.root, *command]
 
 
 def sources():
