@@ -67,14 +67,13 @@ DAEMONS = [
            "ldapsearch -xLLL -H ldap://server.mesh -b '' -s base namingContexts", "namingContexts: dc=",
            "install -d -o openldap /run/slapd"),
     served("snmpd", "monitoring", "snmpd -f", "snmpget -v2c -c public -t 1 -r 0 -Ovq server.mesh .1.3.6.1.2.1.1.5.0 2>/dev/null",
-           "box"),
+           "box", options="--serve 161/udp"),
     served("smbd", "files", "smbd --foreground --no-process-group", "smbclient -NL //server.mesh", "IPC$",
            "mkdir -p /run/samba"),
     served("icecast2", "media", "setpriv --reuid icecast2 --regid icecast --init-groups icecast2 -c /etc/icecast2/icecast.xml",
            "curl -sS http://server.mesh:8000/status-json.xsl | grep -o 'Icecast [0-9.]*'", "Icecast 2"),
-    # It may crash at a SIGTERM in its first seconds.
-    served("transmission-daemon", "files", "transmission-daemon -f -M -O -a '*.*.*.*' -t -u ann -v secret",
-           "transmission-remote server.mesh -n ann:secret -l && sleep 3", "Sum:"),
+    served("transmission-daemon", "files", "transmission-daemon -f -M -O -g .", "transmission-remote server.mesh -l", "Sum:",
+           write("settings.json", '{"rpc-whitelist-enabled": false, "rpc-host-whitelist": "*.mesh"}')),
     served("php-fpm", "web", "php-fpm8.2 --nodaemonize", question("fastcgi") + " | grep -ao 'hello from PHP'", "hello",
            "mkdir -p /run/php; sed -i 's/^listen = .*/listen = 9000/' /etc/php/8.2/fpm/pool.d/www.conf\n"
            + write("/srv/greeting.php", '<?php echo "hello from PHP";')),

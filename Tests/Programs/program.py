@@ -18,6 +18,8 @@ class Program:
     prepare: str = ""
     # Without mesh, each server and the client have a machine of their own: a network namespace.
     apart: bool = False
+    # Further options of its servers' mesh-launch.
+    options: str = ""
     # Why it may differ behind mesh.
     reason: str = ""
 

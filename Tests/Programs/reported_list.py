@@ -37,9 +37,10 @@ REPORTED = [
             "cp -a /var/lib/mysql a; install -d -o mysql b", apart=True),
     served("postgresql, pg_basebackup", "cluster", f"{POSTGRES}/postgres -D data -h '*'",
            "rm -rf copy; pg_basebackup -h server.mesh -U postgres -c fast -N -D copy && cat copy/PG_VERSION", "15", CLUSTER),
+    # The second one refuses: on the host by the first one's process id, behind mesh by its shared memory.
     Program("postgresql, twice on one folder", "database",
             f"$L {POSTGRES}/postgres -D data >log 2>&1 & until grep -q 'ready to accept' log; do sleep 0.1; done\n"
-            f"$L {POSTGRES}/postgres -D data -p 5433 2>&1 | grep -o 'FATAL.*exists'; kill $!; wait $!", "already exists",
+            f"$L {POSTGRES}/postgres -D data -p 5433 2>second; echo $?; grep -o FATAL second; kill $!; wait $!", "1\nFATAL",
             prepare=CLUSTER + ": >log"),
     Program("mpirun", "cluster", "mpirun --allow-run-as-root --oversubscribe -np 3 echo hello", "hello\nhello\nhello"),
     Program("serf", "cluster", "serf members -rpc-addr b.mesh:7373 | awk '{print $1, $3}' | sort", "a alive\nb alive",
