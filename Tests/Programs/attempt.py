@@ -95,8 +95,8 @@ def attempt(program, is_mesh):
 
 
 def main():
-    os.makedirs("/tmp/work")
-    os.chdir("/tmp/work")
+    os.makedirs("/tmp/case")
+    os.chdir("/tmp/case")
     program = next(program for program in PROGRAMS if program.name == sys.argv[1])
     try:
         print(json.dumps(attempt(program, sys.argv[2] == "mesh")))

@@ -62,7 +62,7 @@ DAEMONS = [
            USER + "mkdir -p /run/vsftpd/empty; echo hello >/srv/ann/greeting.txt"),
     served("exim4", "mail", "exim4 -bdf", question("smtp") + " | cut -d= -f1", "250"),
     served("dovecot", "mail", "dovecot -F", question("imap"), "INBOX",
-           USER + CERTIFICATE + "cd /etc/dovecot/private; ln -sf /tmp/work/cert.pem dovecot.pem; ln -sf /tmp/work/key.pem dovecot.key"),
+           USER + CERTIFICATE + "cd /etc/dovecot/private; ln -sf /tmp/case/cert.pem dovecot.pem; ln -sf /tmp/case/key.pem dovecot.key"),
     served("slapd", "names", "slapd -d 0 -u openldap -F /etc/ldap/slapd.d",
            "ldapsearch -xLLL -H ldap://server.mesh -b '' -s base namingContexts", "namingContexts: dc=",
            "install -d -o openldap /run/slapd"),

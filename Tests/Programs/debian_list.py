@@ -33,11 +33,11 @@ DEBIAN = [
     served("rsyslogd", "monitoring", "rsyslogd -n -f $PWD/rsyslog.conf -i $PWD/pid", "logger -n server.mesh hello; sort -u messages",
            "hello", write("rsyslog.conf", 'module(load="imudp")\ninput(type="imudp" port="514")\n'
                           'template(name="t" type="string" string="%msg%\\n")\n'
-                          'user.* action(type="omfile" file="/tmp/work/messages" template="t")')),
+                          'user.* action(type="omfile" file="/tmp/case/messages" template="t")')),
     served("iperf3", "monitoring", "iperf3 -s", "iperf3 -c server.mesh -u -n 16K -l 1000 | grep -o '(0%) *receiver'", "receiver"),
     served("rsync --daemon", "files", "rsync --daemon --no-detach --config rsyncd.conf",
            "rsync -r rsync://server.mesh/www copy && cat copy/index.html", "hello",
-           PAGE + write("rsyncd.conf", "[www]\npath = /tmp/work/www")),
+           PAGE + write("rsyncd.conf", "[www]\npath = /tmp/case/www")),
     served("git daemon", "files", "git daemon --export-all --base-path=.",
            "git clone -q git://server.mesh/shop copy && cat copy/file", "hello", GIT),
     served("svnserve", "files", "svnserve -d --foreground -r shop", "svn info --show-item kind svn://server.mesh/", "dir",
@@ -47,9 +47,9 @@ DEBIAN = [
     served("nbdkit", "files", "nbdkit -f memory 1M", "nbdinfo --size nbd://server.mesh", "1048576"),
     Program("supervisord", "processes", "$L supervisord -n -c supervisord.conf >log 2>&1 &\n"
             "until supervisorctl -c supervisord.conf status 2>&1 | grep -o 'job *RUNNING'; do sleep 0.5; done; kill $!; wait $!",
-            "RUNNING", prepare=write("supervisord.conf", """[supervisord]\n[unix_http_server]\nfile=/tmp/work/socket
+            "RUNNING", prepare=write("supervisord.conf", """[supervisord]\n[unix_http_server]\nfile=/tmp/case/socket
 [rpcinterface:supervisor]\nsupervisor.rpcinterface_factory=supervisor.rpcinterface:make_main_rpcinterface
-[supervisorctl]\nserverurl=unix:///tmp/work/socket\n[program:job]\ncommand=sleep 100\nstartsecs=0""")),
+[supervisorctl]\nserverurl=unix:///tmp/case/socket\n[program:job]\ncommand=sleep 100\nstartsecs=0""")),
     Program("screen", "terminal", "screen -D -m sh -c 'test -t 0 && echo terminal >seen'; cat seen", "terminal"),
     Program("expect", "terminal", "expect -c 'spawn -noecho sh -c {read word; echo got $word}; send hello\\r; expect eof'", "got hello"),
     Program("make -j", "build", "make -s -j2", "hello",
