@@ -22,15 +22,30 @@ struct RefusalList {
 
     mutating func add(_ flow: Flow, from file: KeptRecords) {
         guard ["denied", "refused", "repeated"].contains(flow.event) else { return }
-        let refusal = ToldRefusal(workload: file.workload, record: flow, time: flow.json["time"].text ?? "")
+        var refusal = ToldRefusal(workload: file.workload, record: flow, time: flow.json["time"].text ?? "")
         let key = Key(
             workload: file.workload, direction: flow.json["direction"].text ?? "",
             source: flow.json["src"]["identity"].text ?? "", tried: refusal.tried, rule: refusal.rule)
+        refusal.isForeseen =
+            found[key]?.isForeseen != false && flow.event == "denied" && flow.json["tried"] == .null
+            && flow.json["flow_id"] == .null && refusal.name("src") != nil && refusal.name("dst") != nil
         if refusal.time >= found[key]?.time ?? "" { found[key] = refusal }
+        found[key]?.isForeseen = refusal.isForeseen
         var tally = tallies[key]?[file.instance] ?? Tally()
         tally.records += flow.event == "repeated" ? 0 : 1
         tally.counted = max(tally.counted, flow.json["count"].integer ?? 0)
         tallies[key, default: [:]][file.instance] = tally
+    }
+
+    /// Adds the refusals that callers have on record of one callee.
+    mutating func add(callsTo callee: String, from file: KeptRecords, bytes: Int) {
+        let name = MeshNames.dashed(callee)
+        for flow in file.tail(bytes: bytes) {
+            guard let called = ToldRefusal(workload: file.workload, record: flow, time: "").name("dst"),
+                called.name == name || called.description == name
+            else { continue }
+            add(flow, from: file)
+        }
     }
 
     /// Adds what the sidecar of an instance that runs has counted since.

@@ -9,6 +9,10 @@ struct ToldRefusal {
     /// Of the newest one.
     var time: String
     var count = 1
+    /// The callee's configuration, where it runs on this host.
+    var callee: WorkloadConfiguration?
+    /// No program has tried it: the sidecars have settled it beforehand, by a line of `calls`.
+    var isForeseen = false
 
     var isOutbound: Bool { record.json["direction"].text == "outbound" }
 
@@ -18,7 +22,7 @@ struct ToldRefusal {
             + [record.json["port"].integer.map(String.init) ?? "", rule]
     }
 
-    private func name(_ end: String) -> WorkloadName? {
+    func name(_ end: String) -> WorkloadName? {
         record.json[end]["identity"].text.flatMap { (try? SPIFFEIdentity(parsing: $0))?.workload }
     }
 
@@ -42,14 +46,16 @@ struct ToldRefusal {
         }
     }
 
-    /// As the record has it; for an older one, as it would be today.
+    /// By the callee's configuration where that is known, else as the record has it; for an older record, as it would be today.
     var fix: String? {
-        if let fix = record.json["fix"].text { return fix }
-        return Remedy(
-            Remedy.Refusal(
-                rule: rule, direction: isOutbound ? .outbound : .inbound, source: name("src"),
-                destination: name("dst"), address: record.json["dst"]["addr"].text ?? "",
-                port: UInt16(clamping: record.json["port"].integer ?? 0)))?.description
+        var refusal = Remedy.Refusal(
+            rule: rule, direction: isOutbound ? .outbound : .inbound, source: name("src"),
+            destination: name("dst"), address: record.json["dst"]["addr"].text ?? "",
+            port: UInt16(clamping: record.json["port"].integer ?? 0),
+            flowProtocol: record.json["protocol"].text.flatMap(FlowProtocol.init(named:)) ?? .tcp)
+        refusal.callee = callee
+        let (recorded, today) = (record.json["fix"].text, Remedy(refusal)?.description)
+        return callee == nil ? recorded ?? today : today ?? recorded
     }
 
     func text(at now: Int) -> String {
@@ -58,7 +64,9 @@ struct ToldRefusal {
         let caller = name("src").map(\.description) ?? workload
         let by = isOutbound ? "" : ", by \(workload)"
         let lines =
-            ["\(age ?? time): \(caller) was refused \(tried)\(often)\(by): \(rule)"]
+            [
+                "\(age ?? time): \(caller) \(isForeseen ? "would be" : "was") refused \(tried)\(often)\(by): \(rule)"
+            ]
             + (fix.map { ["    \($0)"] } ?? [])
         return lines.map { Table.visible($0) + "\n" }.joined()
     }

@@ -32,7 +32,8 @@ struct Why: Verb {
     func answer() throws -> Answer {
         let paths = options.place.paths
         let instances = try Instance.all(in: paths)
-        let files = KeptRecords.all(in: paths).filter { file in workload.map(file.isCalled) ?? true }
+        let kept = KeptRecords.all(in: paths)
+        let files = kept.filter { file in workload.map(file.isCalled) ?? true }
         // One that runs and has no record yet was refused nothing.
         let placed = try workload.flatMap { try PlacedReasons($0, paths) }
         if let placed, files.isEmpty { return placed.answer(json: options.json) }
@@ -45,8 +46,18 @@ struct Why: Verb {
         for file in files {
             for flow in file.tail(bytes: Why.tailBytes) { refusals.add(flow, from: file) }
         }
+        if let workload {
+            for file in kept.filter({ !$0.isCalled(workload) }).prefix(Why.callersMaximum) {
+                refusals.add(callsTo: workload, from: file, bytes: Why.tailBytes / 8)
+            }
+        }
         for instance in instances { refusals.count(instance) }
-        let told = Array(refusals.newestFirst.prefix(last))
+        let told = refusals.newestFirst.prefix(last).map { refusal in
+            var refusal = refusal
+            refusal.callee =
+                instances.first { $0.workload == refusal.name("dst")?.description }?.configuration
+            return refusal
+        }
         let troubled = instances.filter { instance in workload.map { instance.isCalled($0) } ?? true }
         if options.json {
             var members = [JSON.Member(key: "refusals", value: .list(told.map(\.json)))]
@@ -68,4 +79,6 @@ struct Why: Verb {
 
     /// Of each file: some hundred records.
     private static let tailBytes = 1 << 18
+    /// Files of other workloads that are searched for calls to the named one, the last written first.
+    private static let callersMaximum = 64
 }

@@ -17,6 +17,8 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         /// 0 where only a name was asked for.
         package var port: UInt16
         package var flowProtocol: FlowProtocol
+        /// The callee's configuration, where it is at hand.
+        package var callee: WorkloadConfiguration?
 
         package init(
             rule: String, direction: FlowDirection, source: WorkloadName?, destination: WorkloadName?,
@@ -30,6 +32,9 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             self.port = port
             self.flowProtocol = flowProtocol
         }
+
+        /// The port as `serves` has it.
+        fileprivate var served: String { "\(port)" + (flowProtocol == .udp ? "/udp" : "") }
     }
 
     /// Nil where no line of a configuration decides.
@@ -46,33 +51,94 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         }
         guard let destination = refusal.destination else { return nil }
         let port = refusal.port
-        let isOwn = refusal.direction == .inbound
-        switch refusal.rule {
+        let caller = Remedy.spell(source, from: destination)
+        let rule = String(refusal.rule.dropFirst(refusal.rule.hasPrefix("callee: ") ? "callee: ".count : 0))
+        switch rule {
         case "no rule in calls":
             let target = Remedy.spell(destination, from: source) + (port == 0 ? "" : ":\(port)")
             description = "add --call \(target), or calls: [\(target)] to its file"
-        case "no rule in accepts":
-            let caller = Remedy.spell(source, from: destination)
-            description =
-                "add --accept \(caller) to \(isOwn ? "its start" : destination.name), or accepts: [\(caller)] to "
-                + (isOwn ? "its file" : "the file of \(destination.name)")
+        case "no rule in accepts": description = Remedy.add([("accept", caller)], to: destination)
         case "not in serves", Remedy.notServed:
-            let port = refusal.flowProtocol == .udp ? "\(port)/udp" : "\(port)"
-            description =
-                "add --serve \(port) to \(isOwn ? "its start" : destination.name), or serves: [\(port)] to "
-                + (isOwn ? "its file" : "the file of \(destination.name)")
+            description = Remedy.serve(refusal, for: source, at: destination)
         case "workload has no name": description = "give the callee a name: --name NAME"
         case Remedy.notRunning:
             description =
                 "start \(destination.name), with --name \(destination.name)"
-                + (port == 0 ? "" : " --serve \(port)")
+                + (port == 0 ? "" : " --serve \(refusal.served)") + " --accept \(caller)"
         case Remedy.notReached: description = "see mesh ping \(destination.name) for what stands between"
         case Remedy.down: description = "see what \(destination.name) itself says: nothing listens there"
-        default: return nil
+        default:
+            guard let advice = Remedy.policy(rule, from: source, to: destination, port: port) else {
+                return nil
+            }
+            description = advice
         }
     }
 
+    /// - Parameter lines: each flag without its dashes, and its value.
+    private static func add(_ lines: [(flag: String, value: String)], to callee: WorkloadName) -> String {
+        let flags = lines.map { "--\($0.flag) \($0.value)" }.joined(separator: " ")
+        let keys = lines.map { "\($0.flag)s: [\($0.value)]" }.joined(separator: " and ")
+        return "add \(flags) to \(callee.name), or \(keys) to the file of \(callee.name)"
+    }
+
+    /// A callee without `serves` serves the ports on which it listens, and a line there would close all others.
+    private static func serve(_ refusal: Refusal, for source: WorkloadName, at name: WorkloadName) -> String {
+        let port = ServicePort(refusal.port, refusal.flowProtocol)
+        // The kernel chooses a high UDP port, and another one the next time.
+        let needsAny =
+            port.protocol == .udp
+            && (port.port >= Limits.ephemeralPortsBegin || refusal.callee?.servesWhatListens == true)
+        let serve = ("serve", needsAny ? "any" : refusal.served)
+        let accept = ("accept", spell(source, from: name))
+        guard let callee = refusal.callee else {
+            return add([serve], to: name)
+                + (port.protocol == .udp ? "" : "; if it has no serves, its program didn't listen there")
+        }
+        let isAccepted = callee.accepts.contains {
+            $0.from.matches(source) && ($0.ports.isEmpty || $0.ports.contains(port.port))
+        }
+        let isFound =
+            callee.serves.contains(.any) || callee.isInRange(port)
+            || callee.serves.isEmpty && port.protocol == .tcp
+        let lines = (isFound || callee.serves.contains(port) ? [] : [serve]) + (isAccepted ? [] : [accept])
+        guard lines.isEmpty else { return add(lines, to: name) }
+        guard isFound, !callee.serves.contains(port) else { return "\(name.name) serves this port by now" }
+        // A first line in `serves` ends the search for other ports.
+        let others = callee.serves.isEmpty ? " and its other ports" : ""
+        return "\(name.name) serves the ports on which it listens, and didn't listen on \(port) then; "
+            + "a port on 127.0.0.1 alone needs --serve \(refusal.served)\(others)"
+    }
+
+    /// - Parameter rule: `policy 3 locks[0] shop/web: a reason`, `policy 3 deny[1] "a name"` and their like.
+    private static func policy(_ rule: String, from: WorkloadName, to: WorkloadName, port: UInt16) -> String?
+    {
+        let words = rule.split(separator: " ")
+        guard words.count > 3, words[0] == "policy" else { return nil }
+        if words[2].hasPrefix("locks[") {
+            // The rule may be a peer's text.
+            let text = String(words[3].prefix { $0 != ":" })
+            let pattern = try? IdentityPattern(parsing: text, namespace: to.namespace, trustDomain: nil)
+            return pattern.map { "end the lock by mesh unlock '\($0)'" }
+        }
+        if words[2].hasPrefix("deny[") {
+            return "no line of a config allows it; change that rule of the policy, and run mesh policy apply"
+        }
+        guard rule.hasSuffix("no rule allows it") else { return nil }
+        return
+            "add {allow: {from: \(from), to: \(to)\(port == 0 ? "" : ", ports: [\(port)]")}} to the policy's rules, "
+            + "and run mesh policy apply"
+    }
+
     private static func egress(_ refusal: Refusal) -> String {
+        let line = refusal.port == 0 ? "\(refusal.address):443" : refusal.address
+        do throws(ConfigurationError) {
+            if let futility = try WorkloadConfiguration.Egress(parsing: line).futility { throw futility }
+        } catch {
+            if !WorkloadName.isLabel(MeshNames.dashed(refusal.address)) {
+                return "no line of egress can allow it; \(error.fix)"
+            }
+        }
         guard refusal.port == 0 else {
             return "add --egress \(refusal.address), or egress: [\"\(refusal.address)\"] to its file"
         }
@@ -80,8 +146,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         if WorkloadName.isLabel(name) {
             return "add --call \(name) for a workload, or --egress \(refusal.address):443 for a host outside"
         }
-        let target = "\(refusal.address):443"
-        return "add --egress \(target) (or its other port), or egress: [\"\(target)\"] to its file"
+        return "add --egress \(line) (or its other port), or egress: [\"\(line)\"] to its file"
     }
 
     /// As a configuration of `owner`'s namespace names it.

@@ -1,3 +1,4 @@
+import SidecarProtocol
 import Testing
 
 @testable import MeshCommand
@@ -68,7 +69,44 @@ import Testing
             let text = try mesh.answer(arguments).text
             #expect(text.split(separator: "\n").count == 2 && text.contains("--serve 81 to web"), "\(text)")
         }
-        #expect(try mesh.answer("why", "web").text.contains("by default/web"))
+        #expect(try mesh.answer("why", "web").text.split(separator: "\n").count == 2)
+    }
+
+    @Test("a callee's refusals are found in its callers' records, and a settled one isn't told as tried")
+    func callee() throws {
+        let mesh = FakeMesh()
+        mesh.start("default/web")
+        let lines = [
+            Self.refused("web.mesh:80", rule: Remedy.down, time: "2026-01-01T00:00:01.000Z", port: 80),
+            Self.refused(nil, rule: "not in serves", time: "2026-01-01T00:00:02.000Z", port: 81),
+        ]
+        _ = try mesh.write(lines.joined(), to: Self.name)
+        let text = try mesh.answer("why", "web").text
+        #expect(text.contains("client was refused web.mesh:80: nothing listens"), "\(text)")
+        #expect(text.contains("client would be refused web.mesh:81"), "\(text)")
+    }
+
+    @Test("a line is proposed only where it helps")
+    func helpful() throws {
+        let (client, web) = (
+            try WorkloadName(namespace: "default", name: "client"),
+            try WorkloadName(namespace: "default", name: "web")
+        )
+        var refusal = Remedy.Refusal(
+            rule: Remedy.notServed, direction: .outbound, source: client, destination: web, address: "",
+            port: 53)
+        func advice() -> String { Remedy(refusal)?.description ?? "" }
+        refusal.callee = WorkloadConfiguration(workload: web)
+        #expect(advice().hasPrefix("add --accept client to web"))
+        refusal.flowProtocol = .udp
+        #expect(advice().hasPrefix("add --serve 53/udp --accept client to web"))
+        refusal.callee?.accepts = [.init(from: IdentityPattern(namespace: .any, name: .any), ports: [])]
+        refusal.port = 52_838
+        #expect(advice().hasPrefix("add --serve any to web"))
+        refusal.flowProtocol = .tcp
+        #expect(!advice().contains("add") && advice().contains("didn't listen"))
+        (refusal.rule, refusal.destination, refusal.address) = (Remedy.noEgress, nil, "[2001:db8::1]:443")
+        #expect(advice().hasPrefix("no line of egress can allow it"))
     }
 
     @Test("nothing refused is no error; a name that nothing has had is, with a suggestion")

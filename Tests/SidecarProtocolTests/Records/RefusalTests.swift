@@ -76,8 +76,12 @@ struct RefusalTests {
             ("no rule in calls", UInt16(0), "add --call web, or calls: [web] to its file"),
             ("no rule in calls", 81, "add --call web:81, or calls: [web:81] to its file"),
             ("no rule in accepts", 80, "add --accept client to web, or accepts: [client] to the file of web"),
-            ("not in serves", 81, "add --serve 81 to web, or serves: [81] to the file of web"),
-            (Remedy.notRunning, 5432, "start web, with --name web --serve 5432"),
+            (
+                "not in serves", 81,
+                "add --serve 81 to web, or serves: [81] to the file of web; if it has no serves, its program didn't listen there"
+            ),
+            (Remedy.notRunning, 5432, "start web, with --name web --serve 5432 --accept client"),
+            ("policy 3 locks[0] default/web: a leak", 80, "end the lock by mesh unlock 'default/web'"),
         ])
     func remedies(_ rule: String, _ port: UInt16, _ wanted: String) {
         var refused = record("web.mesh", rule: rule)
