@@ -83,8 +83,7 @@ struct Apply: Verb {
     }
 
     private static func invite(_ guests: Int, _ options: ReportOptions) throws -> Answer {
-        let port = ["--port", "\(ListeningPort.firstFree)"]
-        let words = ["--managers", "--hosts", "\(guests)"] + port + options.place.arguments
+        let words = ["--managers", "--hosts", "\(guests)"] + options.place.arguments
         return try Invite.parse(words).answer()
     }
 

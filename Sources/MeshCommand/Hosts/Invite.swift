@@ -32,8 +32,9 @@ struct Invite: Verb {
             """)
     var addresses: [String] = []
 
-    @Option(help: "The port to listen at, where the node's config file names none.")
-    var port: UInt16 = InvitationCode.Place.usualPort
+    @Option(
+        help: "The port to listen at, where the node's config file names none; 7400, or the next free one.")
+    var port: UInt16?
 
     @Option(help: "How many hosts may join by the code.") var hosts = 1
 
@@ -47,7 +48,7 @@ struct Invite: Verb {
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
-        guard port > 0 else { throw ValidationError("--port must be 1 to 65535") }
+        guard port != 0 else { throw ValidationError("--port must be 1 to 65535") }
         guard (1...Limits.invitationHostsMaximum).contains(hosts) else {
             throw ValidationError(
                 "--hosts \(hosts) is not possible; use 1 to \(Limits.invitationHostsMaximum)")
@@ -69,9 +70,11 @@ struct Invite: Verb {
         guard life <= Limits.invitationLife else {
             throw Complaint("a code is good for ten minutes at most, not for \(ttl)", fix: "leave --ttl out")
         }
-        let named = try addresses.map { (text) throws(Complaint) in try HostPlaces.read(text, port: port) }
         let paths = options.place.paths
         let listening = try ListeningPort(paths, wished: port)
+        let named = try addresses.map { (text) throws(Complaint) in
+            try HostPlaces.read(text, port: port ?? listening.port)
+        }
         try listening.write()
         let node = try RunningNode(options.place)
         try DomainManagers.refuseUnlessManager(paths)

@@ -22,15 +22,18 @@ struct Join: Verb {
 
     @Option(help: "This host's name in the domain: one label; its own name without it.") var host: String?
 
-    @Option(help: "The port at which other hosts connect, where the node's config file names none.")
-    var port: UInt16 = InvitationCode.Place.usualPort
+    @Option(
+        help:
+            "The port at which other hosts connect, where the node's config file names none; 7400, or the next free one."
+    )
+    var port: UInt16?
 
     @Flag(help: "Leave a domain of several hosts that this one is in, or was removed from.") var leave = false
 
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
-        guard port > 0 else { throw ValidationError("--port must be 1 to 65535") }
+        guard port != 0 else { throw ValidationError("--port must be 1 to 65535") }
         if let host, !WorkloadName.isLabel(host) {
             throw ValidationError("--host \(host) isn't one label of a-z, 0-9 and -")
         }

@@ -10,8 +10,8 @@ struct ListeningPort {
     /// What is to be written; nil where the file names a port already.
     private let listen: String?
 
-    /// - Parameter wished: where the config file names none.
-    init(_ paths: MeshPaths, wished: UInt16) throws(Complaint) {
+    /// - Parameter wished: where the config file names none; nil for the first free one.
+    init(_ paths: MeshPaths, wished: UInt16?) throws(Complaint) {
         file = paths.nodeConfigurationFile
         let configuration = try NodeFile.configuration(file)
         let ports = configuration.listen.compactMap { (text: String) -> UInt16? in
@@ -22,12 +22,12 @@ struct ListeningPort {
             (self.port, listen) = (port, nil)
             return
         }
-        port = wished
-        listen = try ListeningPort.free(wished)
+        port = wished ?? ListeningPort.firstFree
+        listen = try ListeningPort.free(port)
     }
 
     /// The usual one, or the next that no other program has: each user of a host may have a mesh.
-    static var firstFree: UInt16 {
+    private static var firstFree: UInt16 {
         let usual = InvitationCode.Place.usualPort
         return (usual..<usual + 100).first { (try? free($0)) != nil } ?? usual
     }

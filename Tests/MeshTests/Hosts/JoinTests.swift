@@ -132,6 +132,20 @@ struct JoinTests {
         }
     }
 
+    @Test("where another user's mesh has the usual port, both hosts take the next one")
+    func nextPort() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            for host in hosts {
+                let holder = try host.start(["nc", "-nvlk", "7400"], as: "taken")
+                try await eventually("the port to be taken") { holder.error.contains("Listening") }
+            }
+            let invitation = try await hosts[0].does(["invite", "--may-run", "*"])
+            #expect(invitation.contains("10.79.0.1:7401"))
+            let joined = try JSON(parsing: try await hosts[1].does(["join", invitation.code, "--json"]))
+            #expect(joined["port"].number == 7401)
+        }
+    }
+
     @Test("a port that is taken, a firewall and a wrong clock are named, and the code stays good")
     func obstacles() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
@@ -142,7 +156,7 @@ struct JoinTests {
                 "import socket, time\ns = socket.create_server(('', 7400))\nprint('up')\ntime.sleep(600)")
             let holder = try a.start(taken, as: "taken")
             try await holder.says("up")
-            let refused = try await a.mesh("invite")
+            let refused = try await a.mesh("invite", "--port", "7400")
             #expect(refused.error.contains("port 7400/tcp of this host is taken by another program"))
             try await holder.end()
             let code = try await a.invite("--may-run", "*")
