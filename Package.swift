@@ -21,6 +21,21 @@ let house: [SwiftSetting] =
 let simulated: [SwiftSetting] =
     common + [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
 
+#if arch(arm64)
+    let multiarch = "aarch64-linux-gnu"
+#else
+    let multiarch = "x86_64-linux-gnu"
+#endif
+
+/// LD_LIBRARY_PATH is meant for the program that is launched, and may hold another libsodium. The loader searches an RPATH
+/// before that variable, and a RUNPATH after it.
+let systemLibraries: [LinkerSetting] = [
+    .unsafeFlags([
+        "-Xlinker", "--disable-new-dtags", "-Xlinker", "-rpath", "-Xlinker",
+        "/usr/lib/\(multiarch):/usr/lib64:/usr/lib",
+    ])
+]
+
 let nio: [Target.Dependency] = [
     .product(name: "NIOCore", package: "swift-nio"),
     .product(name: "NIOPosix", package: "swift-nio"),
@@ -73,7 +88,7 @@ let package = Package(
         .target(
             name: "Transport",
             dependencies: [
-                "Primitives", "SidecarProtocol", "CLinuxShims",
+                "Primitives", "SidecarProtocol", "SystemIO", "CLinuxShims",
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ] + nio, swiftSettings: house),
@@ -115,11 +130,20 @@ let package = Package(
             ], swiftSettings: house),
 
         // The executables: mains of a few lines.
-        .executableTarget(name: "mesh-launch", dependencies: ["Launcher"], swiftSettings: house),
-        .executableTarget(name: "mesh-sidecar", dependencies: ["Sidecar"], swiftSettings: house),
-        .executableTarget(name: "mesh-node", dependencies: ["Node"], swiftSettings: house),
-        .executableTarget(name: "mesh-runner", dependencies: ["Runner"], swiftSettings: house),
-        .executableTarget(name: "mesh", dependencies: ["MeshCommand"], swiftSettings: house),
+        .executableTarget(
+            name: "mesh-launch", dependencies: ["Launcher"], swiftSettings: house,
+            linkerSettings: systemLibraries),
+        .executableTarget(
+            name: "mesh-sidecar", dependencies: ["Sidecar"], swiftSettings: house,
+            linkerSettings: systemLibraries),
+        .executableTarget(
+            name: "mesh-node", dependencies: ["Node"], swiftSettings: house, linkerSettings: systemLibraries),
+        .executableTarget(
+            name: "mesh-runner", dependencies: ["Runner"], swiftSettings: house,
+            linkerSettings: systemLibraries),
+        .executableTarget(
+            name: "mesh", dependencies: ["MeshCommand"], swiftSettings: house, linkerSettings: systemLibraries
+        ),
 
         // Tests mirror the sources.
         // The simulator: another shell over the core, on virtual time.

@@ -68,6 +68,9 @@ struct LaunchPlan {
 struct NotifyPlan {
     /// $NOTIFY_SOCKET as the launcher found it.
     var manager: String
-    /// The launcher's own socket, reachable for the workload at the same path.
+    /// The launcher's own socket.
     var relay: String
+
+    /// Where the workload finds it: at the same path, or in systemd's masked folder where that is too long for an address.
+    var inside: String { UnixAddress(relay) == nil ? "/run/systemd/notify" : relay }
 }

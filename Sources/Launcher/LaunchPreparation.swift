@@ -58,6 +58,7 @@ struct LaunchPreparation {
         // Before the folder is another: both may be named from here.
         let configurationFile = try arguments.configurationFile.map(LaunchPreparation.realPath)
         let instance = InstanceID(LaunchPreparation.random(16))!
+        if arguments.action == .launch { LastingRuntime.choose(for: account) }
         var system = Folders.paths(for: account)
         let images = try imagePrograms(configuration, instance, system)
         let image = images.first
@@ -226,12 +227,6 @@ struct LaunchPreparation {
         for folder in [paths.config, paths.cache] {
             try? Folders.make(folder, owner: account.userID, setting: "MESH_CONFIG_DIR or MESH_CACHE_DIR")
         }
-        let longest = "\(paths.instancesFolder)/0123456789abcdef/\(MeshPaths.adminSocketName)"
-        guard longest.utf8.count <= Limits.socketPathBytesMaximum else {
-            throw LaunchFailure(
-                "the runtime folder \(paths.runtime) is too long for the sockets in it",
-                fix: "name a shorter one in MESH_RUNTIME_DIR")
-        }
     }
 
     /// - Parameter path: `PATH=…`, where it isn't the launcher's own.
@@ -309,13 +304,19 @@ extension LaunchPlan {
             notify = Folders.environment("NOTIFY_SOCKET").map {
                 NotifyPlan(manager: $0, relay: instanceFolder + "/notify.sock")
             }
+            if let inside = notify?.inside, !masks.hides(inside), inside != notify?.relay {
+                throw LaunchFailure(
+                    "the runtime folder \(paths.runtime) is too long for the socket that stands in for NOTIFY_SOCKET",
+                    fix: "name a shorter one in MESH_RUNTIME_DIR")
+            }
             addNameFiles()
             var variables = WorkloadEnvironment(SystemText.environment())
             if !configuration.image.folder.isEmpty, let workingFolder {
                 variables.set(SystemText(Array("PWD=".utf8) + workingFolder.bytes))
             }
+            try DevicePlan(configuration.image, programs: programs).extend(&variables, under: [])
             for variable in configuration.image.environment { variables.set(SystemText(variable)) }
-            variables.prepare(hasState: configuration.hasState, notifySocket: notify?.relay)
+            variables.prepare(hasState: configuration.hasState, notifySocket: notify?.inside)
             environment = variables.variables
             return
         }
@@ -353,7 +354,7 @@ extension LaunchPlan {
             masks.binds.append(MaskPlan.Bind(instanceFolder + "/hosts", at: "/etc/hosts", isReadOnly: true))
         }
         if let notify {
-            masks.binds.append(MaskPlan.Bind(notify.relay, at: notify.relay, isReadOnly: false))
+            masks.binds.append(MaskPlan.Bind(notify.relay, at: notify.inside, isReadOnly: false))
         }
     }
 }

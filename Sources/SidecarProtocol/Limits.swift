@@ -43,8 +43,8 @@ extension Limits {
     package static let configurationListMaximum = 256
     /// The text of a workload's version.
     package static let versionBytesMaximum = 64
-    /// `sun_path` of Linux, less its closing zero.
-    package static let socketPathBytesMaximum = 107
+    /// PATH_MAX of Linux, less its closing zero.
+    package static let socketPathBytesMaximum = 4_095
 
     // MARK: Node
 

@@ -4,6 +4,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 /// A connection that is made again whenever it is lost: after 10 ms, then twice as long each time, up
 /// to 1 s. Everything happens on one event loop; no frame waits for a connection that isn't there.
@@ -75,6 +76,8 @@ package final class FrameSocket {
     private func connect() {
         state = .connecting
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
+        // Where a long path's folder isn't there, the attempt fails as any other.
+        let place = SocketPath(path)
         ClientBootstrap(group: eventLoop)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
@@ -83,9 +86,10 @@ package final class FrameSocket {
                         ByteToMessageHandler(decoder), FrameSocketHandler(socket: bound.value))
                 }
             }
-            .connect(unixDomainSocketPath: path)
+            .connect(unixDomainSocketPath: place?.short ?? path)
             .assumeIsolated()
             .whenComplete { result in
+                place?.close()
                 switch result {
                 case .success(let channel): self.didConnect(channel)
                 case .failure(let error): self.didLose("\(self.path): \(error)")

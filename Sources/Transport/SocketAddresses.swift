@@ -5,6 +5,7 @@ import Glibc
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Endpoint {
     /// Calls `body` with the endpoint as a `sockaddr_in` or `sockaddr_in6`: family in the host's byte
@@ -134,28 +135,13 @@ package enum RawSocket {
         let flags = SOCK_CLOEXEC.rawValue | (isPatient ? 0 : SOCK_NONBLOCK.rawValue)
         let socket = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | flags), 0)
         guard socket >= 0 else { return nil }
-        guard withUnixAddress(path, { Glibc.connect(socket, $0, $1) }) == 0,
+        guard SocketPath.connect(socket, to: path) == 0,
             !isPatient || fcntl(socket, F_SETFL, O_NONBLOCK) == 0
         else {
             Glibc.close(socket)
             return nil
         }
         return socket
-    }
-
-    /// Makes a system call with the address of a unix socket.
-    static func withUnixAddress(
-        _ path: String, _ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32
-    ) -> Int32 {
-        guard path.utf8.count <= Limits.socketPathBytesMaximum else { return ENAMETOOLONG }
-        var address = sockaddr_un()
-        address.sun_family = sa_family_t(AF_UNIX)
-        withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: Array(path.utf8)) }
-        return withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                call($0, socklen_t(MemoryLayout<sockaddr_un>.size)) == 0 ? 0 : errno
-            }
-        }
     }
 
     /// What has become of a connection, or of the attempt to make it. The kernel tells it once.

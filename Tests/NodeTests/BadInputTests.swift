@@ -140,11 +140,8 @@ struct BadInputTests {
         chmod(writable.paths.runtime, 0o777)
         let file = try NodeProcess()
         try "x".write(toFile: file.paths.runtime, atomically: false, encoding: .utf8)
-        let long = try NodeProcess()
-        long.environment["MESH_RUNTIME_DIR"] = long.root + "/" + String(repeating: "l", count: 100)
         for (node, expected) in [
             (writable, "others may write it; chmod go-w"), (file, "isn't a folder; move it away"),
-            (long, "too long for a socket's name by"),
         ] {
             let process = try node.start()
             #expect(process.wait() == 125)

@@ -6,6 +6,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum SystemLaunch {
     /// - Parameters:
@@ -107,16 +108,12 @@ enum IssuerConnection {
 
     private static func connect(_ paths: MeshPaths) throws(LaunchFailure) -> Int32 {
         let path = paths.issuerSocket
-        guard let address = UnixAddress(path) else {
-            throw LaunchFailure(
-                "the path \(path) is too long for a socket", fix: "name a shorter MESH_RUNTIME_DIR")
-        }
         let type = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
         let socket = try checked(Glibc.socket(AF_UNIX, type, 0), "can't make a socket")
         var patience = timeval(tv_sec: patienceMilliseconds / 1000, tv_usec: 0)
         setsockopt(socket, SOL_SOCKET, SO_RCVTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
         for attempt in 1...patienceMilliseconds / 2 {
-            if address.connect(socket) == 0 { return socket }
+            if SocketPath.connect(socket, to: path) == 0 { return socket }
             guard errno == ENOENT || errno == ECONNREFUSED else { break }
             usleep(2_000)
             try NodeStart.again(attempt, paths)

@@ -6,6 +6,7 @@
 //   out of a session, which an ordinary user couldn't. A helper program couldn't be asked: it could only move itself.
 
 import Glibc
+import SystemIO
 
 struct ScopeRequest {
     let name: String
@@ -13,9 +14,6 @@ struct ScopeRequest {
 
     /// This process's group afterwards is a new one, which it may divide.
     func send(to path: String) throws(LaunchFailure) {
-        guard let address = UnixAddress(path) else {
-            throw LaunchFailure("the socket's path is too long: \(path)", fix: "")
-        }
         let socket = try checked(
             socket(AF_UNIX, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0), "socket")
         defer { close(socket) }
@@ -23,7 +21,7 @@ struct ScopeRequest {
         for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
             setsockopt(socket, SOL_SOCKET, option, &patience, socklen_t(MemoryLayout<timeval>.size))
         }
-        try checked(address.connect(socket), "can't reach systemd at \(path)")
+        try checked(SocketPath.connect(socket, to: path), "can't reach systemd at \(path)")
         // Who asks, the kernel says; the user's number in hexadecimal digits of its decimal ones is D-Bus' form.
         let user = "\(geteuid())".utf8.map { "3\($0 - UInt8(ascii: "0"))" }.joined()
         StandardStreams.write(Array("\0AUTH EXTERNAL \(user)\r\n".utf8), to: socket)

@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct OrderSocket {
     let listener: Int32
@@ -34,11 +35,7 @@ extension UnixAddress {
     static func listen(at path: String, type: __socket_type) throws(LaunchFailure) -> Int32 {
         let flags = Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue)
         let listener = try checked(socket(AF_UNIX, Int32(type.rawValue) | flags, 0), "can't make a socket")
-        guard let address = UnixAddress(path) else {
-            throw LaunchFailure(
-                "the path \(path) is too long for a socket", fix: "name a shorter MESH_RUNTIME_DIR")
-        }
-        try checked(address.bind(listener), "can't listen on \(path)")
+        try checked(SocketPath.bind(listener, to: path), "can't listen on \(path)")
         try checked(Glibc.listen(listener, 256), "can't listen on \(path)")
         return listener
     }

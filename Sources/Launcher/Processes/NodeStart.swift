@@ -14,6 +14,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum NodeStart {
     static func ensure(_ paths: MeshPaths, programs: Programs) throws(LaunchFailure) {
@@ -56,13 +57,12 @@ enum NodeStart {
 
     /// The process that listens there; 0 where it can't be said. Nil where nobody does.
     static func answering(_ path: String) -> pid_t? {
-        guard let address = UnixAddress(path) else { return nil }
         let type = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue)
         let socket = socket(AF_UNIX, type, 0)
         guard socket >= 0 else { return nil }
         defer { close(socket) }
         // EAGAIN: it listens, and its queue is full.
-        guard address.connect(socket) == 0 else { return errno == EAGAIN ? 0 : nil }
+        guard SocketPath.connect(socket, to: path) == 0 else { return errno == EAGAIN ? 0 : nil }
         var process: pid_t = 0
         var user: uid_t = 0
         return mesh_peer_credentials(socket, &process, &user) == 0 && user == geteuid() ? process : 0

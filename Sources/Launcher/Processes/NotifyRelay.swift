@@ -3,6 +3,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 struct NotifyRelay {
     /// What a datagram of ours may hold.
@@ -16,11 +17,7 @@ struct NotifyRelay {
         manager = plan.manager
         let type = Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue)
         socket = try checked(Glibc.socket(AF_UNIX, type, 0), "can't make a socket")
-        guard let address = UnixAddress(plan.relay) else {
-            throw LaunchFailure(
-                "the path \(plan.relay) is too long for a socket", fix: "name a shorter MESH_RUNTIME_DIR")
-        }
-        try checked(address.bind(socket), "can't listen on \(plan.relay)")
+        try checked(SocketPath.bind(socket, to: plan.relay), "can't listen on \(plan.relay)")
     }
 
     /// Passes on what has arrived. A datagram that can't be passed on is lost, as it would be if the
@@ -50,7 +47,7 @@ struct NotifyRelay {
     }
 }
 
-/// The address of a unix socket: a path, or an abstract name after `@`.
+/// The address of a service manager's socket: a path, or an abstract name after `@`.
 struct UnixAddress {
     private var address = sockaddr_un()
     private let size: socklen_t
@@ -66,14 +63,6 @@ struct UnixAddress {
         withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: bytes) }
         let head = MemoryLayout<sockaddr_un>.offset(of: \.sun_path)!
         size = socklen_t(head + bytes.count + (isAbstract ? 0 : 1))
-    }
-
-    func bind(_ socket: Int32) -> Int32 {
-        withPointer { Glibc.bind(socket, $0, size) }
-    }
-
-    func connect(_ socket: Int32) -> Int32 {
-        withPointer { Glibc.connect(socket, $0, size) }
     }
 
     func send(_ bytes: [UInt8], from socket: Int32) {

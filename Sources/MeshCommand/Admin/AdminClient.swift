@@ -2,6 +2,7 @@
 // timeout once for each.
 
 import Glibc
+import SystemIO
 
 enum AdminFailure: Error, Hashable {
     /// Nobody listens: the instance has ended, or doesn't yet.
@@ -110,22 +111,5 @@ private struct AdminExchange {
 
 /// Connects to a unix socket; false with errno where that fails.
 func connectUnix(_ descriptor: Int32, to path: String) -> Bool {
-    withUnixAddress(path) { connect(descriptor, $0, $1) }
-}
-
-/// Makes a system call with the address of a unix socket; false with errno where that fails.
-func withUnixAddress(_ path: String, _ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32) -> Bool {
-    var address = sockaddr_un()
-    address.sun_family = sa_family_t(AF_UNIX)
-    let bytes = Array(path.utf8)
-    guard bytes.count < MemoryLayout.size(ofValue: address.sun_path) else {
-        errno = ENAMETOOLONG
-        return false
-    }
-    withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: bytes) }
-    return withUnsafePointer(to: &address) {
-        $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-            call($0, socklen_t(MemoryLayout<sockaddr_un>.size)) == 0
-        }
-    }
+    SocketPath.connect(descriptor, to: path) == 0
 }

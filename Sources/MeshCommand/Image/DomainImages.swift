@@ -13,6 +13,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct DomainImages {
     let digest: String
@@ -138,13 +139,13 @@ struct HostCall {
     private static func listen(_ path: String) throws(Complaint) -> Int32 {
         let listener = socket()
         unlink(path)
-        guard listener >= 0, withUnixAddress(path, { bind(listener, $0, $1) }),
+        guard listener >= 0, SocketPath.bind(listener, to: path) == 0,
             Glibc.listen(listener, 8) == 0,
             fcntl(listener, F_SETFL, O_NONBLOCK) == 0
         else {
             let code = errno
             close(listener)
-            throw Complaint("\(path) can't be made: \(errorText(code))", fix: "choose a shorter state folder")
+            throw Complaint("\(path) can't be made: \(errorText(code))", fix: "see mesh check")
         }
         return listener
     }

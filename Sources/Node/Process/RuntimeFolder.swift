@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 /// What makes this process the one node of its user: it holds the lock as long as it lives.
 struct RuntimeFolder {
@@ -43,12 +44,6 @@ struct RuntimeFolder {
 
     /// Binds a socket in place of what an earlier node left, and listens.
     func listen(at path: String) throws(FileError) -> Int32 {
-        guard var address = RuntimeFolder.address(path) else {
-            throw FileError(
-                path,
-                "too long for a socket's name by \(path.utf8.count - Limits.socketPathBytesMaximum) bytes",
-                fix: "name a shorter folder by MESH_RUNTIME_DIR")
-        }
         let listener = socket(AF_UNIX, RuntimeFolder.streamType, 0)
         guard listener >= 0 else { throw FileError(path, call: "socket") }
         unlink(path)
@@ -57,12 +52,7 @@ struct RuntimeFolder {
         guard fchmod(listener, isSystem ? 0o666 : 0o600) == 0 else {
             throw FileError(path, call: "fchmod")
         }
-        let bound = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(listener, $0, socklen_t(MemoryLayout<sockaddr_un>.size))
-            }
-        }
-        guard bound == 0 else { throw FileError(path, call: "bind") }
+        guard SocketPath.bind(listener, to: path) == 0 else { throw FileError(path, call: "bind") }
         // The umask may have taken what other users' sidecars need.
         if isSystem, chmod(path, 0o666) != 0 { throw FileError(path, call: "chmod") }
         guard Glibc.listen(listener, listenBacklog) == 0 else { throw FileError(path, call: "listen") }
@@ -90,24 +80,10 @@ struct RuntimeFolder {
 
     /// Whether somebody accepts connections at `path`.
     private static func answers(_ path: String) -> Bool {
-        guard var address = address(path) else { return false }
         let probe = socket(AF_UNIX, streamType, 0)
         guard probe >= 0 else { return false }
         defer { close(probe) }
-        return withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                connect(probe, $0, socklen_t(MemoryLayout<sockaddr_un>.size)) == 0
-            }
-        }
-    }
-
-    private static func address(_ path: String) -> sockaddr_un? {
-        let bytes = Array(path.utf8)
-        guard bytes.count <= Limits.socketPathBytesMaximum else { return nil }
-        var address = sockaddr_un()
-        address.sun_family = sa_family_t(AF_UNIX)
-        withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: bytes) }
-        return address
+        return SocketPath.connect(probe, to: path) == 0
     }
 
     private static let streamType =

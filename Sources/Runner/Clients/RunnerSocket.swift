@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum RunnerSocket {
     /// The caller holds the runner's lock: what lies there is a dead one's.
@@ -13,7 +14,8 @@ enum RunnerSocket {
             Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue), 0)
         guard socket >= 0 else { throw RunnerFailure("can't make a socket", code: errno) }
         unlink(path)
-        guard withAddress(path, { bind(socket, $0, $1) }) == 0, Glibc.listen(socket, 64) == 0 else {
+        guard SocketPath.withAddress(path, { bind(socket, $0, $1) }) == 0, Glibc.listen(socket, 64) == 0
+        else {
             let code = errno
             close(socket)
             throw RunnerFailure("can't listen on \(path)", code: code)
@@ -38,7 +40,9 @@ enum RunnerSocket {
     static func connect(to path: String, type: __socket_type) -> Int32 {
         let flags = Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue)
         let socket = Glibc.socket(AF_UNIX, Int32(type.rawValue) | flags, 0)
-        guard socket >= 0, withAddress(path, { Glibc.connect(socket, $0, $1) }) < 0 else { return socket }
+        guard socket >= 0, SocketPath.withAddress(path, { Glibc.connect(socket, $0, $1) }) < 0 else {
+            return socket
+        }
         let code = errno
         close(socket)
         errno = code
@@ -68,24 +72,6 @@ enum RunnerSocket {
     /// With its length before it.
     static func frame(_ body: [UInt8]) -> [UInt8] {
         [24, 16, 8, 0].map { UInt8(truncatingIfNeeded: body.count >> $0) } + body
-    }
-
-    private static func withAddress(
-        _ path: String, _ body: (UnsafePointer<sockaddr>, socklen_t) -> Int32
-    ) -> Int32 {
-        var address = sockaddr_un()
-        address.sun_family = sa_family_t(AF_UNIX)
-        let bytes = Array(path.utf8)
-        guard bytes.count < MemoryLayout.size(ofValue: address.sun_path) else {
-            errno = ENAMETOOLONG
-            return -1
-        }
-        withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: bytes) }
-        return withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                body($0, socklen_t(MemoryLayout<sockaddr_un>.size))
-            }
-        }
     }
 }
 

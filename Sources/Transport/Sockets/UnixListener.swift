@@ -1,5 +1,6 @@
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 extension RawSocket {
     /// A unix socket that listens at `path`, without blocking, and that only its owner can connect to; one of that name
@@ -16,7 +17,7 @@ extension RawSocket {
             Glibc.close(descriptor)
             throw SystemError(stage)
         }
-        var code = withUnixAddress(path) { Glibc.bind(descriptor, $0, $1) }
+        var code = SocketPath.bind(descriptor, to: path) == 0 ? 0 : errno
         if code == 0, Glibc.listen(descriptor, backlog) != 0 { code = errno }
         guard code == 0 else {
             Glibc.close(descriptor)

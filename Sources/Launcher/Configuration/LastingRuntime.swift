@@ -1,0 +1,48 @@
+// An ordinary user's sockets go into the state folder, since /run/user/UID is removed at the last logout while a launch under
+// tmux or nohup lives on.
+//
+// The runner's folder there is the mark by which every release finds them (`MeshPaths`). Links in the session's folder lead
+// other clients there.
+
+import Glibc
+import SidecarProtocol
+
+enum LastingRuntime {
+    /// Best effort: without the mark the session's folder serves.
+    static func choose(for account: Account) {
+        guard account.userID != 0, Folders.environment("MESH_RUNTIME_DIR") == nil else { return }
+        let session = Folders.paths(for: account)
+        let lasting = Folders.paths(for: account, overrides: ["MESH_RUNTIME_DIR": session.state + "/run"])
+        // Workloads and a node that run in the session's folder have to be met there.
+        guard session.runtime != lasting.runtime, Folders.list(session.instancesFolder).isEmpty,
+            Folders.isLink(session.nodeFolder) || NodeStart.answering(session.topicsSocket) == nil
+        else { return }
+        func make(_ folder: String) -> Bool {
+            (try? Folders.make(folder, owner: account.userID, setting: "MESH_STATE_DIR")) != nil
+        }
+        guard make(lasting.state), isLocal(lasting.state),
+            [lasting.runtime, lasting.instancesFolder, lasting.runnerFolder, session.runtime].allSatisfy(make)
+        else { return }
+        for (link, target) in [
+            (session.nodeFolder, lasting.nodeFolder), (session.instancesFolder, lasting.instancesFolder),
+        ] where !Folders.isLink(link) {
+            Folders.remove(link)
+            symlink(target, link)
+        }
+    }
+
+    /// A home on a file server is that of several hosts, and each needs sockets of its own.
+    private static func isLocal(_ folder: String) -> Bool {
+        var status = stat()
+        guard stat(folder, &status) == 0 else { return false }
+        let device = "\(status.st_dev >> 8 & 0xFFF):\(status.st_dev & 0xFF | status.st_dev >> 12 & 0xFFF00)"
+        let remote = ["nfs", "cifs", "smb", "9p", "ceph", "afs", "lustre", "fuse", "virtiofs"]
+        let mounts = String(decoding: SmallFile.read("/proc/self/mountinfo") ?? [], as: UTF8.self)
+        // "36 35 98:0 / /home rw - nfs4 server:/home rw"
+        return !mounts.split(separator: "\n").contains { line in
+            let fields = line.split(separator: " ")
+            let type = fields.drop { $0 != "-" }.dropFirst().first ?? ""
+            return fields.count > 2 && fields[2] == device && remote.contains { type.hasPrefix($0) }
+        }
+    }
+}

@@ -1,0 +1,64 @@
+// The address of a unix socket at a path of any length.
+//
+// An address holds 107 bytes. A longer path, as below a long home folder, is reached through a descriptor of its folder.
+
+import CLinuxShims
+import Glibc
+
+package struct SocketPath {
+    /// Fits into an address, and leads to the socket until `close`.
+    package let short: String
+    private let folder: Int32
+
+    private static let bytesMaximum = 107
+
+    /// Nil with errno where a long path's folder can't be opened, or the socket's own name is too long.
+    package init?(_ path: String) {
+        guard path.utf8.count > SocketPath.bytesMaximum else {
+            (short, folder) = (path, -1)
+            return
+        }
+        let slash = path.utf8.lastIndex(of: UInt8(ascii: "/")) ?? path.startIndex
+        let name = String(decoding: path.utf8[slash...], as: UTF8.self)
+        guard "/proc/self/fd/\(Int32.max)\(name)".utf8.count <= SocketPath.bytesMaximum else {
+            errno = ENAMETOOLONG
+            return nil
+        }
+        folder = open(
+            String(decoding: path.utf8[..<slash], as: UTF8.self),
+            Int32(MESH_PLACE_ONLY) | O_DIRECTORY | O_CLOEXEC)
+        guard folder >= 0 else { return nil }
+        short = "/proc/self/fd/\(folder)\(name)"
+    }
+
+    /// Keeps errno.
+    package func close() {
+        let code = errno
+        if folder >= 0 { Glibc.close(folder) }
+        errno = code
+    }
+
+    /// Makes a system call with the address; -1 with errno where there is none.
+    package static func withAddress(
+        _ path: String, _ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32
+    ) -> Int32 {
+        guard let path = SocketPath(path) else { return -1 }
+        defer { path.close() }
+        var address = sockaddr_un()
+        address.sun_family = sa_family_t(AF_UNIX)
+        withUnsafeMutableBytes(of: &address.sun_path) { $0.copyBytes(from: path.short.utf8) }
+        return withUnsafePointer(to: &address) {
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                call($0, socklen_t(MemoryLayout<sockaddr_un>.size))
+            }
+        }
+    }
+
+    package static func bind(_ socket: Int32, to path: String) -> Int32 {
+        withAddress(path) { Glibc.bind(socket, $0, $1) }
+    }
+
+    package static func connect(_ socket: Int32, to path: String) -> Int32 {
+        withAddress(path) { Glibc.connect(socket, $0, $1) }
+    }
+}
