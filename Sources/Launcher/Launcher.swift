@@ -80,6 +80,7 @@ package enum Launcher {
             let sidecar = SidecarSupervision(
                 plan: plan, first: first, log: plan.logsToStandardError ? nil : folder.log,
                 digest: plan.digest ?? plan.executable.granted(cache: plan.paths.cache))
+            RootLimits.raise(for: plan)
             let launched = try Launched(plan, signals, folder, first, log)
             return Supervisor(
                 launched, plan: plan, signals: signals, folder: folder, sidecar: sidecar, log: log)

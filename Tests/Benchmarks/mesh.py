@@ -24,8 +24,8 @@ class Workload:
 
     @property
     def init(self):
-        """The one child of the launcher that is called as it is, and has a process number 1 inside."""
-        for process in self._children(self.launcher.pid, "mesh-launch"):
+        """The one child of the launcher that has a process number 1 inside."""
+        for process in self._children(self.launcher.pid, "init") + self._children(self.launcher.pid, "mesh-launch"):
             try:
                 with open(f"/proc/{process}/status") as file:
                     inner = next(line for line in file if line.startswith("NSpid:")).split()
@@ -40,7 +40,7 @@ class Workload:
         """The workload's own process, once it is what it was launched to be."""
         init = self.init
         for process, (parent, name, _) in (family(init) if init else {}).items():
-            if parent == init and name != "mesh-launch":
+            if parent == init and name not in ("mesh-launch", "init"):
                 return process
         return None
 

@@ -25,6 +25,7 @@ package struct MaskPlan: Equatable, Sendable {
     package var folders: [String]
     package var files: [String]
     package var binds: [Bind]
+    var agents: [SessionAgent] = []
 
     /// - Parameters:
     ///   - candidates: places that may exist.

@@ -20,6 +20,7 @@ extension MaskPlan {
         {
             plan.binds.append(Bind(path, at: path, isReadOnly: true))
         }
+        plan.addAgents(configuration, account: account)
         return plan
     }
 
@@ -37,7 +38,7 @@ extension MaskPlan {
         return names.map { parent + "/" + $0 }
     }
 
-    private static func look(_ path: String) -> (path: String, kind: Kind)? {
+    static func look(_ path: String) -> (path: String, kind: Kind)? {
         guard let real = realpath(path, nil) else { return nil }
         defer { free(real) }
         var status = stat()

@@ -6,7 +6,8 @@ import Glibc
 struct InitLoop {
     let workload: pid_t
     let channel: Int32
-    let program: String
+    private var leftBehind: LeftBehind
+    private var agents: AgentNotices
     /// What the program gets in place of SIGTERM.
     private let stopSignal: Int32
     private var ordered: OrderedPrograms
@@ -17,12 +18,13 @@ struct InitLoop {
     init(
         workload: pid_t, channel: Int32, program: String, place: WorkloadPlace,
         places: [String: WorkloadPlace],
-        stopSignal: Int32
+        stopSignal: Int32, agents: AgentNotices
     ) {
+        self.agents = agents
         self.stopSignal = stopSignal
         self.workload = workload
         self.channel = channel
-        self.program = program
+        leftBehind = LeftBehind(program: program)
         ordered = OrderedPrograms(place: place, places: places)
     }
 
@@ -32,7 +34,8 @@ struct InitLoop {
         // program's.
         var patience: Int32 = 1_000
         while true {
-            var polled = ([signals, channel] + ordered.connections).map {
+            let listeners = agents.listeners
+            var polled = ([signals, channel] + listeners + ordered.connections).map {
                 pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
             }
             if poll(&polled, nfds_t(polled.count), patience) == 0 {
@@ -42,7 +45,13 @@ struct InitLoop {
             // Signals first: an order may be the echo of one of them.
             takeSignals(signals)
             if polled[1].revents != 0 { takeOrder(signals) }
-            for entry in polled[2...] where entry.revents != 0 { ordered.take(from: entry.fd) }
+            for entry in polled[2...] where entry.revents != 0 {
+                if listeners.contains(entry.fd) {
+                    agents.tell(entry.fd)
+                } else {
+                    ordered.take(from: entry.fd)
+                }
+            }
         }
     }
 
@@ -53,7 +62,8 @@ struct InitLoop {
                 reap()
             } else {
                 noteEnd(signal.number)
-                direct.note(signal.number, at: Clock.nanoseconds())
+                // The launcher doesn't pass on a terminal's signals.
+                if signal.code <= 0 { direct.note(signal.number, at: Clock.nanoseconds()) }
             }
         }
     }
@@ -93,6 +103,7 @@ struct InitLoop {
 
     private mutating func reap() {
         var status: Int32 = 0
+        leftBehind.look(at: workload)
         while true {
             let child = waitpid(-1, &status, WNOHANG | WUNTRACED | WCONTINUED)
             guard child > 0 else { return }
@@ -105,7 +116,7 @@ struct InitLoop {
             case .stopped(let signal): report(.stopped(signal: signal))
             case .continued: report(.continued)
             case .exited, .killed:
-                if status == 0, !isEnding { LeftBehind.complain(program, besides: ordered.processes) }
+                if status == 0, !isEnding { leftBehind.complain(besides: ordered.processes) }
                 report(.ended(waitStatus: status))
                 _exit(0)
             }

@@ -29,6 +29,7 @@ struct InitialProcess {
         let workload: pid_t
         let places: [String: WorkloadPlace]
         let place: WorkloadPlace
+        var agents = AgentNotices()
         do throws(LaunchFailure) {
             if !plan.sharedMemory.isEmpty { try MountSetup.isolate() }
             for memory in plan.sharedMemory {
@@ -40,6 +41,7 @@ struct InitialProcess {
                 try ImageMounts(image: image, plan: plan).apply()
             } else {
                 try MountSetup(masks: plan.masks, launcher: plan.launcher).apply()
+                agents = AgentNotices(plan.masks.agents)
             }
             (workload, place, places) = try startWorkload(makers)
         } catch {
@@ -51,7 +53,7 @@ struct InitialProcess {
         for descriptor in [start] + plan.handed + plan.output { close(descriptor) }
         var loop = InitLoop(
             workload: workload, channel: channel, program: plan.command[0].description, place: place,
-            places: places, stopSignal: plan.stopSignal)
+            places: places, stopSignal: plan.stopSignal, agents: agents)
         loop.run()
     }
 
@@ -78,6 +80,7 @@ struct InitialProcess {
             let mounts = try maker.finish(in: place.namespaces[0])
             places[maker.part.name] = WorkloadPlace(maker.part, mounts: mounts, beside: place)
         }
+        InitName.take()
         // From here on nobody else may read this process, and its files in /proc are root's.
         mesh_set_dumpable(0)
         _ = write(mapped[1], [1], 1)

@@ -3,37 +3,82 @@
 
 import Glibc
 
-enum LeftBehind {
-    /// Those that are just ending get this time, in microseconds, and are looked at as often.
-    private static let grace: (pause: useconds_t, looks: Int) = (5_000, 10)
+struct LeftBehind {
+    struct Process {
+        let name: String
+        /// It has a session of its own, as a daemon has.
+        var isDetached = false
+        /// It runs, or waits for a disk.
+        var isBusy = false
+    }
+
+    /// Those that are just ending get time: until all have slept for `quiet` looks, and `most` looks in all. The pause
+    /// between two looks is in microseconds.
+    private static let grace: (pause: useconds_t, quiet: Int, most: Int) = (5_000, 10, 400)
+    /// Started on demand for another program, and not missed after its end.
+    private static let helpers: Set<String> = [
+        "ssh-agent", "gpg-agent", "dirmngr", "scdaemon", "keyboxd", "dbus-daemon", "dbus-launch",
+        "git-credential-",
+    ]
+
+    /// The base name of the command.
+    private let program: String
+    /// The program is a helper that has executed another one, as `ssh-agent COMMAND` does.
+    private var isWrapper = false
+
+    init(program: String) { self.program = program.split(separator: "/").last.map(String.init) ?? program }
+
+    /// Called before the program's process may be reaped.
+    mutating func look(at process: pid_t) {
+        guard LeftBehind.helpers.contains(program), let name = SmallFile.text("/proc/\(process)/comm") else {
+            return
+        }
+        isWrapper = name != program + "\n"
+    }
 
     /// Says on standard error what ends, and how to keep it. Called by init, whose /proc is the workload's.
     ///
     /// - Parameter sessions: of programs that somebody else has started there.
-    static func complain(_ program: String, besides sessions: Set<pid_t>) {
-        var names = living(besides: sessions)
-        for _ in 0..<grace.looks where !names.isEmpty {
-            usleep(grace.pause)
-            names = living(besides: sessions)
+    func complain(besides sessions: Set<pid_t>) {
+        var (processes, quiet) = (missed(of: LeftBehind.living(besides: sessions)), 0)
+        for _ in 0..<LeftBehind.grace.most where !processes.isEmpty && quiet < LeftBehind.grace.quiet {
+            usleep(LeftBehind.grace.pause)
+            processes = missed(of: LeftBehind.living(besides: sessions))
+            quiet = processes.contains(where: \.isBusy) ? 0 : quiet + 1
         }
-        if let text = text(names, program: program) { StandardStreams.complain(text) }
+        if let text = text(processes) { StandardStreams.complain(text) }
     }
 
-    static func text(_ names: [String], program: String) -> String? {
-        guard let first = names.first else { return nil }
-        let own = program.split(separator: "/").last.map(String.init) ?? program
-        let (name, advice) =
-            ([own] + names).lazy.compactMap { name in foreground[name].map { (name, $0) } }.first ?? (
-                first, ""
-            )
-        let count = names.count == 1 ? "a process" : "\(names.count) processes"
-        return "\(count) that \(own) left behind (\(Set(names).sorted().prefix(5).joined(separator: ", "))) "
-            + "ended with it, since a workload ends with its first process; keep \(name) in the foreground"
-            + (advice.isEmpty ? "" : ": \(advice)")
+    func missed(of processes: [Process]) -> [Process] {
+        processes.filter { !LeftBehind.helpers.contains($0.name) || $0.name == program && !isWrapper }
     }
 
-    /// The names of this namespace's processes but init, which asks, and those that have ended.
-    private static func living(besides sessions: Set<pid_t>) -> [String] {
+    func text(_ processes: [Process]) -> String? {
+        guard !processes.isEmpty else { return nil }
+        let count = processes.count == 1 ? "a process" : "\(processes.count) processes"
+        let names = Set(processes.map(\.name)).sorted().prefix(5).joined(separator: ", ")
+        return
+            "\(count) that \(program) left behind (\(names)) ended with it, since a workload ends with its "
+            + "first process; \(advice(processes))"
+    }
+
+    /// A shell's background job is in the foreground already, as far as its own options go.
+    private func advice(_ processes: [Process]) -> String {
+        let daemons = processes.filter {
+            $0.isDetached || $0.name == program && LeftBehind.foreground[program] != nil
+        }
+        .map(\.name)
+        guard let first = daemons.first else {
+            return "if \(processes[0].name) is to go on, let \(program) wait for it"
+        }
+        for name in [program] + daemons {
+            if let way = LeftBehind.foreground[name] { return "keep \(name) in the foreground: \(way)" }
+        }
+        return "if \(first) is to go on, keep it in the foreground"
+    }
+
+    /// This namespace's processes but init, which asks, and those that have ended.
+    private static func living(besides sessions: Set<pid_t>) -> [Process] {
         Folders.list("/proc").compactMap { pid_t($0) }.filter { $0 != getpid() }.compactMap { process in
             // "23 (name) S …", and the name may have anything in it.
             guard let bytes = SmallFile.read("/proc/\(process)/stat"),
@@ -41,11 +86,13 @@ enum LeftBehind {
                 let end = bytes.lastIndex(of: UInt8(ascii: ")")), end + 2 < bytes.count,
                 !"ZX".utf8.contains(bytes[end + 2])
             else { return nil }
-            // After the state: parent, group, session.
+            // After the state: parent, group, session. The launcher's session has no number here.
             let fields = bytes[(end + 2)...].split(separator: UInt8(ascii: " "), maxSplits: 4)
             let session = fields.count > 3 ? pid_t(String(decoding: fields[3], as: UTF8.self)) : nil
             guard session.map(sessions.contains) != true else { return nil }
-            return String(decoding: bytes[(start + 1)..<end], as: UTF8.self)
+            return Process(
+                name: String(decoding: bytes[(start + 1)..<end], as: UTF8.self), isDetached: session != 0,
+                isBusy: "RD".utf8.contains(bytes[end + 2]))
         }
     }
 
@@ -63,7 +110,7 @@ enum LeftBehind {
         "postgres": "postgres itself instead of pg_ctl", "proftpd": "proftpd -n",
         "redis-server": "redis-server --daemonize no", "rsync": "rsync --daemon --no-detach",
         "rsyslogd": "rsyslogd -n", "slapd": "slapd -d 0", "smbd": "smbd --foreground --no-process-group",
-        "snmpd": "snmpd -f", "squid": "squid --foreground", "sshd": "sshd -D",
+        "snmpd": "snmpd -f", "squid": "squid --foreground", "sshd": "sshd -D", "ssh-agent": "ssh-agent -D",
         "stunnel": "foreground = yes in its configuration",
         "stunnel4": "foreground = yes in its configuration",
         "supervisord": "supervisord -n", "syslog-ng": "syslog-ng -F", "tinyproxy": "tinyproxy -d",

@@ -5,7 +5,7 @@
 //   Launcher, init and workload are one process group, so what the terminal sends (^C, ^Z, a new size)
 //   reaches all three by itself, and must not be sent again. What kill(2) sent to the launcher alone is
 //   the program's. kill(2) to the whole group looks the same to the launcher; there, init knows better:
-//   it got the same signal itself. See `DirectSignals`.
+//   it got the same signal itself. See `DirectSignals` and `InitName`.
 
 import Glibc
 
@@ -46,9 +46,9 @@ package enum SignalRoute: Equatable, Sendable {
 /// The signals that init received itself a moment ago: its group was meant, and so the workload, being in
 /// it, has them as well.
 package struct DirectSignals: Sendable {
-    /// For how long a signal of the launcher is taken for the same one, in nanoseconds. Two signals of one
-    /// number so close together may be merged by the kernel as well.
-    package static let window: UInt64 = 100_000_000
+    /// For how long a signal of the launcher is taken for the same one, in nanoseconds. On a busy host the launcher
+    /// may wait that long for a processor.
+    package static let window: UInt64 = 1_000_000_000
 
     private var times: [Int32: UInt64] = [:]
 

@@ -29,6 +29,15 @@ enum HostChecks {
                 "locked memory", "a process may lock \(most) bytes, so that keys may be swapped out",
                 fix: "raise the limit of memlock (ulimit -l) to 64 KiB or more")
         }
+        var raised = rlimit(rlim_cur: most, rlim_max: .max)
+        if geteuid() == 0, setrlimit(__rlimit_resource_t(8), &raised) < 0 {
+            return .note(
+                "locked memory",
+                "root's workloads may lock \(limit.rlim_max / 1024) KiB, since this root lacks CAP_SYS_RESOURCE",
+                fix:
+                    "for programs that lock more, raise the hard limit of memlock of this container or service"
+            )
+        }
         return .ok("locked memory", most == .max ? "without limit" : "a process may lock \(most / 1024) KiB")
     }
 

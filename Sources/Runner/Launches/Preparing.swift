@@ -57,7 +57,7 @@ struct Preparing {
     }
 
     /// The steps of a launch that its own processes start.
-    private static let before = ["mesh-sidecar", "mesh-node", "systemctl", "newuidmap", "newgidmap"]
+    private static let before = ["mesh-sidecar", "mesh-node", "systemctl", "newuidmap", "newgidmap", "init"]
 
     /// Whether a launch's program runs: a child of its init, which is a copy of the launcher, that has executed something.
     static func hasBegun(below process: pid_t, isLauncher: Bool = true) -> Bool {
@@ -67,7 +67,7 @@ struct Preparing {
                 return false
             }
             let name = String(decoding: line.dropLast(), as: UTF8.self)
-            return name == "mesh-launch"
+            return name == "mesh-launch" || isLauncher && name == "init"
                 ? hasBegun(below: child, isLauncher: false) : !isLauncher && !before.contains(name)
         }
     }

@@ -90,7 +90,7 @@ extension LaunchTests {
             let running = try bench.start(["--", "/bin/sh", "-c", "echo up; sleep 100"])
             running.awaitOutput("up")
             let initial = try #require(
-                Host.children(running.pid).first { Host.commandLine($0).contains("mesh-launch") })
+                Host.children(running.pid).first { Host.commandLine($0).hasPrefix("init") })
             kill(initial, SIGKILL)
             #expect(running.finish().end == .killed(SIGKILL))
             bench.expectNoLeftovers()

@@ -10,7 +10,7 @@ extension LaunchTests {
             let finished = try bench.script("echo $$; cat /proc/[0-9]*/comm; ls /proc | grep -c '^[0-9]'")
             #expect(finished.lines.first != "1")
             let names = Set(finished.lines.dropFirst().dropLast())
-            #expect(names.isSubset(of: ["mesh-launch", "sh", "cat", "ls", "grep"]), "\(names)")
+            #expect(names.isSubset(of: ["init", "sh", "cat", "ls", "grep"]), "\(names)")
         }
 
         @Test(

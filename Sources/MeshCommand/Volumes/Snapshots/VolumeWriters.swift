@@ -48,14 +48,15 @@ struct VolumeWriters: Equatable {
     func processes() -> [pid_t] {
         var found: [pid_t] = []
         for launch in launches {
-            let own = VolumeWriters.read("\(launch)/cmdline")
             var rest = VolumeWriters.children(of: launch).filter { child in
                 VolumeWriters.lines("\(child)/status").contains {
                     $0.hasPrefix("NSpid:") && $0.hasSuffix("\t1")
                 }
             }
+            // Launcher and init, and their copies that haven't executed a program.
+            let own = ([launch] + rest).map { VolumeWriters.read("\($0)/cmdline") }
             while let process = rest.popLast() {
-                if VolumeWriters.read("\(process)/cmdline") != own { found.append(process) }
+                if !own.contains(VolumeWriters.read("\(process)/cmdline")) { found.append(process) }
                 rest += VolumeWriters.children(of: process)
             }
         }

@@ -1,0 +1,86 @@
+// The ssh and gpg agents of the user's session, whose sockets lie under a mask.
+//
+// A command that the user runs has them, as it has that user's files. A workload that others can call doesn't: it could hand
+// the use of unlocked keys to an intruder. In its tree a socket stands in for each agent, and names the flag once a program
+// connects.
+
+import Glibc
+import SidecarProtocol
+import SystemIO
+
+package struct SessionAgent: Equatable, Sendable {
+    /// `ssh-agent` or `gpg-agent`.
+    let name: String
+    /// A real path under a mask.
+    let socket: String
+    /// The masked folder above it.
+    let mask: String
+    var isAdmitted = false
+}
+
+extension MaskPlan {
+    mutating func addAgents(_ configuration: WorkloadConfiguration, account: Account) {
+        guard configuration.images.isEmpty, !IdentityPattern.meshOwn.matches(configuration.workload) else {
+            return
+        }
+        let isCommand = !configuration.isNamed && configuration.publish.isEmpty
+        // A keyring in another place than ~/.gnupg has a folder `d.HASH`.
+        let gnupg = "/run/user/\(account.userID)/gnupg"
+        let keyrings = [gnupg] + Folders.list(gnupg).filter { $0.hasPrefix("d.") }.map { "\(gnupg)/\($0)" }
+        let candidates =
+            (Folders.environment("SSH_AUTH_SOCK").map { [("ssh-agent", $0)] } ?? [])
+            + keyrings.map { ("gpg-agent", $0 + "/S.gpg-agent") }
+        for (name, candidate) in candidates {
+            var status = stat()
+            guard let (path, _) = MaskPlan.look(candidate), stat(path, &status) == 0,
+                status.st_mode & S_IFMT == S_IFSOCK, status.st_uid == account.userID,
+                let mask = folders.first(where: { MaskPlan.holds($0, path) })
+            else { continue }
+            let given = binds.first { MaskPlan.holds($0.target, path) }
+            // A folder that `sockets` names is the host's own, as it is.
+            if let given, given.target != path { continue }
+            if isCommand, given == nil { binds.append(Bind(path, at: path, isReadOnly: false)) }
+            agents.append(
+                SessionAgent(name: name, socket: path, mask: mask, isAdmitted: isCommand || given != nil))
+        }
+    }
+}
+
+/// Init's stand-ins for the agents that the workload doesn't have.
+struct AgentNotices {
+    private var waiting: [Int32: SessionAgent] = [:]
+
+    var listeners: [Int32] { Array(waiting.keys) }
+
+    /// Called once the masks are in place.
+    init(_ agents: [SessionAgent] = []) {
+        for agent in agents {
+            // gpg takes no folder that others may enter.
+            var folder = agent.mask
+            for part in agent.socket.utf8.dropFirst(folder.utf8.count).split(separator: UInt8(ascii: "/"))
+                .dropLast()
+            {
+                folder += "/" + String(decoding: part, as: UTF8.self)
+                mkdir(folder, 0o700)
+                chmod(folder, 0o700)
+            }
+            guard !agent.isAdmitted else { continue }
+            let listener = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+            if SocketPath.bind(listener, to: agent.socket) == 0, listen(listener, 1) == 0 {
+                waiting[listener] = agent
+            } else {
+                close(listener)
+            }
+        }
+    }
+
+    /// A program has connected. From now on it finds no agent, and may start its own.
+    mutating func tell(_ listener: Int32) {
+        guard let agent = waiting.removeValue(forKey: listener) else { return }
+        StandardStreams.complain(
+            "the session's \(agent.name) is hidden from a workload that has a name or publishes a port; "
+                + "to let it use your keys, add --socket \(agent.socket)")
+        unlink(agent.socket)
+        close(listener)
+    }
+}
