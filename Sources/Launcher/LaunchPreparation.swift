@@ -88,7 +88,7 @@ struct LaunchPreparation {
             plan.flags = try arguments.overrides.flags(
                 in: configuration.workload.namespace, command: arguments.command, trustDomain: ownDomain)
         } catch { throw LaunchFailure(error) }
-        try plan.addSurroundings(of: image?.image)
+        try plan.addSurroundings(of: image?.image, programs)
         for (program, prepared) in zip(LaunchPreparation.parts(configuration), images.dropFirst()) {
             try plan.add(program, prepared)
         }
@@ -298,7 +298,9 @@ struct LaunchPreparation {
 
 extension LaunchPlan {
     /// What the program finds around it: its environment, its folder, the files that say names.
-    fileprivate mutating func addSurroundings(of image: ImagePlan?) throws(LaunchFailure) {
+    fileprivate mutating func addSurroundings(of image: ImagePlan?, _ programs: Programs)
+        throws(LaunchFailure)
+    {
         guard let image else {
             stopSignal = ImageSettings.signalNumber(configuration.image.stopSignal) ?? SIGTERM
             notify = Folders.environment("NOTIFY_SOCKET").map {
@@ -325,9 +327,7 @@ extension LaunchPlan {
         self.image?.rights.isAlone = identity.writer == .anybody
         stopSignal = image.program.stopSignal
         workingFolder = SystemText(image.program.folder)
-        var variables = WorkloadEnvironment(image.program.environment.map { SystemText($0) })
-        variables.prepare(hasState: configuration.hasState, notifySocket: nil)
-        environment = variables.variables
+        environment = image.environment(hasState: configuration.hasState)
     }
 
     /// One of several programs, with an image of its own.
@@ -338,11 +338,10 @@ extension LaunchPlan {
         try image.refuseHiddenVolumes(masks)
         // All have the same ids.
         image.rights.isAlone = identity.writer == .anybody
-        var variables = WorkloadEnvironment(image.program.environment.map { SystemText($0) })
-        variables.prepare(hasState: configuration.hasState, notifySocket: nil)
         parts.append(
             ImagePart(
-                name: program.name, image: image, command: prepared.command, environment: variables.variables)
+                name: program.name, image: image, command: prepared.command,
+                environment: image.environment(hasState: configuration.hasState))
         )
     }
 

@@ -3,6 +3,7 @@
 import ArgumentParser
 import Glibc
 import Placement
+import SidecarProtocol
 
 /// The process of the `mesh` command.
 package enum MeshProcess {
@@ -16,6 +17,9 @@ package enum MeshProcess {
         }
         DockerAPI.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         if CommandLine.arguments.dropFirst().elementsEqual([AlertMessage.verb]) { AlertDelivery.run() }
+        if CommandLine.arguments.dropFirst().first == DeviceEdits.verb {
+            DeviceCatalog.run(Array(CommandLine.arguments.dropFirst(2)))
+        }
         VolumeProcesses.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         do {
             if let complaint = WrongVerb.complaint(CommandLine.arguments.dropFirst()) { throw complaint }

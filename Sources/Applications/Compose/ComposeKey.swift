@@ -122,7 +122,7 @@ struct ComposeInspection {
 
     /// Keys whose mappings stand in a list.
     private static let lists: Set<String> = [
-        "include", "env_file", "volumes", "ports", "devices", "secrets", "configs", "pre_start",
+        "include", "env_file", "volumes", "ports", "devices", "gpus", "secrets", "configs", "pre_start",
     ]
 
     /// A mapping, or each mapping of a list.

@@ -160,7 +160,7 @@ extension ComposeService {
             "its sockets lead around the sidecar; x-mesh: {sockets: [PATH]} lets the program have one of them"
     }
 
-    private mutating func mount(
+    mutating func mount(
         _ source: Volume.Source, at target: String, isReadOnly: Bool = false, isMade: Bool = false,
         _ item: ComposeValue
     ) throws(FileNote) {
@@ -184,20 +184,6 @@ extension ComposeService {
         // A folder in memory would stay empty.
         let isMemory = if case .memory = source { true } else { false }
         configuration.image.volumes.append(Volume(source, at: place, isReadOnly: isReadOnly && !isMemory))
-    }
-
-    /// `/dev/dri`, `/dev/ttyUSB0:/dev/modem` or `/dev/fuse:/dev/fuse:rwm`: laid over a place of the image's.
-    mutating func readDevices(_ value: ComposeValue) throws(FileNote) {
-        for item in value.items {
-            let text = try (item["source"] ?? item).string("devices")
-            let parts = text.split(separator: ":").map(String.init)
-            guard let source = parts.first, source.hasPrefix("/") else {
-                guard case .refused(let what, let fix) = ComposeKey.noDevices else { return }
-                throw item.note("\"\(text)\" is no path: \(what)", fix: fix)
-            }
-            let target = try item["target"]?.string("target") ?? (parts.count > 1 ? parts[1] : source)
-            try mount(.path(source), at: target, item)
-        }
     }
 
     mutating func readVolumesFrom(_ value: ComposeValue) throws(FileNote) {

@@ -156,6 +156,7 @@ extension ComposeService {
         configuration.place.endsFirst = value["update_config"]?["order"]?.text == "stop-first"
         if let limits = value["resources"]?["limits"] { try readDeployedLimits(limits) }
         let reserved = value["resources"]?["reservations"]
+        if let devices = reserved?["devices"] { try readDeviceRequests(devices) }
         if let memory = reserved?["memory"] { try readReservedMemory(memory) }
         if let processors = try reserved?["cpus"]?.string("cpus") {
             try reserve("processors=\(processors)", value)
@@ -221,7 +222,7 @@ extension ComposeService {
 
     mutating func readRuntime(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("runtime")
-        guard !["runc", "crun", "io.containerd.runc.v2", ""].contains(text) else { return }
+        guard !["runc", "crun", "io.containerd.runc.v2", "nvidia", ""].contains(text) else { return }
         throw value.note("the runtime \(text) isn't here", fix: "take it out")
     }
 

@@ -54,6 +54,9 @@ package struct ComposeService {
                 throw service.value.note("the service has neither image nor build", fix: "add image: NAME")
             }
         }
+        if let runtime = value.entries.first(where: { $0.key == "runtime" }), runtime.value.text == "nvidia" {
+            attempt(runtime) { (service) throws(FileNote) in try service.addDevicesOfRuntime(runtime.value) }
+        }
         if let own = value.entries.first(where: { $0.key == "x-mesh" }) {
             attempt(own) { (service) throws(FileNote) in try service.readOwn(own.value) }
         }

@@ -247,14 +247,18 @@ extension ComposeKey {
                     "reservations", .asWritten, "reckoned with when a host is chosen",
                     .keys([
                         ComposeKey("cpus"), ComposeKey("memory"), ComposeKey("generic_resources", noDevices),
-                        ComposeKey("devices", noDevices),
+                        ComposeKey("devices", .asWritten, "as `gpus`", .keys(deviceRequest)),
                     ])),
             ])),
     ]
 
     static let noDevices = Fate.refused(
-        "a program of an image gets those devices of its host alone that are named by their paths",
+        "a program of an image gets those devices of its host alone that are named by their paths or by CDI",
         fix: "name them by devices: [/dev/dri], or take this out")
+
+    private static let deviceRequest = ["driver", "count", "device_ids", "capabilities", "options"].map {
+        ComposeKey($0)
+    }
 
     /// What it may do.
     private static let rights: [ComposeKey] = [
@@ -287,11 +291,17 @@ extension ComposeKey {
                 try service.refuseTrue(value, ComposeKey.noPrivileges)
             }),
         ComposeKey(
-            "devices", .asWritten, "paths of the host's, with the rights that you have there", .keys(mount),
+            "devices", .asWritten, "paths of the host's, with the rights that you have there, or CDI names",
+            .keys(mount + [ComposeKey("permissions")]),
             read: { (service, value) throws(FileNote) in try service.readDevices(value) }),
-        ComposeKey("device_cgroup_rules", noDevices), ComposeKey("gpus", noDevices),
+        ComposeKey("device_cgroup_rules", noDevices),
         ComposeKey(
-            "runtime", .asWritten, "`runc` alone",
+            "gpus", .asWritten,
+            "by the host's CDI files; `count: 2` is its first two, which others may have as well",
+            .keys(deviceRequest),
+            read: { (service, value) throws(FileNote) in try service.readDeviceRequests(value) }),
+        ComposeKey(
+            "runtime", .asWritten, "`runc`, or `nvidia` for the GPUs of the host's CDI file",
             read: { (service, value) throws(FileNote) in try service.readRuntime(value) }),
         ComposeKey(
             "use_api_socket", .asWritten, "[mesh's Docker API](#the-docker-api) at `/var/run/docker.sock`",

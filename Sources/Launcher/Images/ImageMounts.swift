@@ -57,6 +57,7 @@ struct ImageMounts {
         for volume in image.volumes {
             if let tree = volumes[volume.target] { try attach(tree) } else { try mountMemory(volume) }
         }
+        for link in image.devices.edits.links { try makeLink(link) }
         try makeFolder(image.program.folder)
         if image.isReadOnly { try makeReadOnly() }
     }
@@ -149,6 +150,16 @@ struct ImageMounts {
                 : ""
         }
         close(held.tree)
+    }
+
+    /// In place of an earlier link, which may lead to a former driver. Where a device or a library is mounted, that stays.
+    private func makeLink(_ link: DeviceEdits.Place) throws(LaunchFailure) {
+        let folder = "/" + link.target.split(separator: "/").dropLast().joined(separator: "/")
+        // A volume's files are the host's own.
+        guard !image.volumes.contains(where: { MaskPlan.holds($0.target, link.target) }) else { return }
+        try makeFolder(folder)
+        unlink(link.target)
+        try checked(symlink(link.source, link.target), "can't make the link \(link.target) in the image")
     }
 
     private func makeFolder(_ path: String) throws(LaunchFailure) {

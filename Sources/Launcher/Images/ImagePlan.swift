@@ -12,8 +12,19 @@ struct ImagePlan {
     let volumes: [MountedVolume]
     /// Unix sockets of the host that are to be where they are there.
     let sockets: [String]
+    let devices: DevicePlan
+    /// Those that the configuration sets.
+    let ownVariables: [String]
     /// Held for as long as the launcher lives, so that nobody removes the files under it.
     let lock: Int32
+
+    func environment(hasState: Bool) -> [SystemText] {
+        var variables = WorkloadEnvironment(program.environment.map { SystemText($0) })
+        devices.extend(&variables, under: ownVariables)
+        devices.addLibraries(to: &variables)
+        variables.prepare(hasState: hasState, notifySocket: nil)
+        return variables.variables
+    }
 
     /// A mask would leave nothing of them but an empty place.
     func refuseHiddenVolumes(_ masks: MaskPlan) throws(LaunchFailure) {

@@ -30,8 +30,11 @@ struct ImagePreparation {
     func prepare(_ given: [SystemText]) throws(LaunchFailure) -> Prepared {
         let settings = configuration.image
         let (stored, lock) = try find()
+        let devices = try DevicePlan(settings, programs: programs)
         let changes = try changes(stored)
-        let volumes = try declaredVolumes(beside: part?.first ?? changes)
+        let declared = try declaredVolumes(beside: part?.first ?? changes)
+        let volumes =
+            declared + devices.volumes.filter { new in !declared.contains { $0.target == new.target } }
         let own = stored.volumes.compactMap { try? ConfigurationGrammar.volumeTarget($0) }
             .filter { target in !volumes.contains { $0.target == target } }
             .map { MountedVolume(source: .kept(changes.volume(at: $0)), target: $0, isReadOnly: false) }
@@ -55,12 +58,13 @@ struct ImagePreparation {
             command.first ?? SystemText(configuration.programs.lazy.compactMap(\.command.first).first ?? "/")
         let identity = try IdentityPlan.ofImage(account, user: user, hasOneOwner: stored.hasOneOwner)
         let rights = ImageRights(
-            user: user, capabilities: settings.capabilityBits, isAlone: identity.writer == .anybody)
+            user: user, capabilities: settings.capabilityBits, isAlone: identity.writer == .anybody,
+            groups: devices.keepsGroups ? nil : user.groups + devices.groups)
         return Prepared(
             image: ImagePlan(
                 stored: stored, program: program, hostName: hostName, rights: rights,
                 isReadOnly: settings.isReadOnly, changes: changes, volumes: all,
-                sockets: configuration.sockets,
+                sockets: configuration.sockets, devices: devices, ownVariables: settings.environment,
                 lock: lock),
             identity: identity, executable: try executable(word, program, in: tree),
             command: command.isEmpty ? [word] : command)

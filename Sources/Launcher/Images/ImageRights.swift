@@ -10,6 +10,8 @@ struct ImageRights {
     let capabilities: UInt64
     /// There is no other id in the namespace, and no group to be chosen.
     var isAlone: Bool
+    /// Beside the user's own; nil to keep those of the launcher.
+    let groups: [UInt32]?
 
     /// Called by a process that is root there, and has every right.
     ///
@@ -19,8 +21,9 @@ struct ImageRights {
         guard !isAlone else { return }
         if user.userID != 0 { for stream in streams { give(stream) } }
         let fix = { (code: Int32) in code == EINVAL ? ImageRights.idFix : "" }
-        try checked(
-            setgroups(user.groups.count, user.groups), "can't take the groups \(user.groups)", fix: fix)
+        if let groups {
+            try checked(setgroups(groups.count, groups), "can't take the groups \(groups)", fix: fix)
+        }
         try checked(setgid(user.groupID), "can't become group \(user.groupID)", fix: fix)
         try checked(setuid(user.userID), "can't become user \(user.userID)", fix: fix)
     }

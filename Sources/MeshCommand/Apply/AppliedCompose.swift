@@ -34,7 +34,7 @@ struct AppliedCompose {
                 problems: [ConfigurationProblem(line: error.line, error.error)])
         }
         for workload in plan.workloads {
-            missing += AppliedCompose.missingFiles(of: workload)
+            missing += AppliedCompose.missingFiles(of: workload, place)
             workloads.append(
                 try AppliedWorkload(
                     workload, called: "the service \(workload.service)", source: folder.files[0],
@@ -44,15 +44,18 @@ struct AppliedCompose {
         GrantedFiles.mark(&workloads, in: place)
     }
 
-    private static func missingFiles(of workload: ComposeWorkload) -> [ComposeFinding] {
+    /// A device is never made, and in a domain it may be another host's.
+    private static func missingFiles(of workload: ComposeWorkload, _ paths: MeshPaths) -> [ComposeFinding] {
         workload.hostPaths.compactMap { place in
-            guard !place.isMade, FileStatus(place.path) == nil else { return nil }
+            let isDevice = Device.isHardware(place.path)
+            guard FileStatus(place.path) == nil, isDevice || !place.isMade,
+                !isDevice || DomainHosts.running(paths) == nil
+            else { return nil }
             return ComposeFinding(
                 file: place.file, line: place.line, key: "services.\(workload.service)",
                 fate: .refused(
                     "\(place.path) isn't there",
-                    fix: place.path.hasPrefix("/dev/")
-                        ? "attach that device, or take it out" : "make it, or correct its name"))
+                    fix: isDevice ? "attach that device, or take it out" : "make it, or correct its name"))
         }
     }
 

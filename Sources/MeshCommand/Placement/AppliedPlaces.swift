@@ -59,6 +59,7 @@ enum AppliedPlaces {
     /// What another host lacks comes along, where it is small; of the rest it is said that it has to be there.
     private static func carrying(_ applied: AppliedWorkload, _ paths: MeshPaths) -> AppliedWorkload {
         var workload = applied
+        workload.wish.paths += workload.configuration.devices.map(\.onHost)
         guard !workload.configuration.images.isEmpty else { return workload }
         workload.wish.orderImages()
         var room = carriedBytesMaximum

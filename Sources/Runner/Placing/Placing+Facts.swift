@@ -58,9 +58,12 @@ extension Placing {
         guard names.contains(where: { $0.matches(wish.workload) }) else {
             return "it wasn't invited to run \(wish.workload) (mesh invite --may-run)"
         }
-        for path in wish.paths where access(path.hasPrefix("/") ? path : "\(wish.folder)/\(path)", F_OK) != 0
-        {
-            return "\(path) isn't there"
+        for path in wish.paths {
+            if case .described? = try? Device(parsing: path) {
+                if let obstacle = devices.obstacle(to: path, paths) { return obstacle }
+            } else if access(path.hasPrefix("/") ? path : "\(wish.folder)/\(path)", F_OK) != 0 {
+                return "\(path) isn't there"
+            }
         }
         if let address = PublishedAddresses.missing(for: wish) { return "it has no address \(address)" }
         // mesh's own programs lie beside this one.

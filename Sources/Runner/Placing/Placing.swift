@@ -35,6 +35,7 @@ final class Placing {
     lazy var leases = Leases(paths)
     var updates = ImageUpdates()
     var pressure = PressureWatch()
+    let devices = DescribedDevices()
     var trust: TrustOnDisk
     var disputes = OrderDisputes()
     var reviewsAt = MonotonicTime(nanoseconds: 0)

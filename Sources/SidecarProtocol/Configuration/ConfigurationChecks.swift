@@ -191,6 +191,13 @@ extension WorkloadConfiguration {
             found.append(Contradiction(key: key, index: 0, error: error))
         }
         if let refusal = user.hostRefusal { add("user", refusal) }
+        for case .path(let path, let target, _) in image.devices where target != path {
+            add(
+                "devices",
+                ConfigurationError(
+                    "a program of the host's finds \(path) where it is, and not at \(target)",
+                    fix: "write \(path) alone, or add image: NAME"))
+        }
         for (key, isThere) in [
             ("entrypoint", !image.entrypoint.isEmpty), ("volumes", !image.volumes.isEmpty),
             ("hostname", !image.hostName.isEmpty && leader == nil),

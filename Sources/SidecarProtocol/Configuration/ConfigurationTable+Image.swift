@@ -52,6 +52,18 @@ extension ConfigurationKey {
             value: { .text($0.spelling) },
             replaces: { $0.target == $1.target },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.volume(text) }),
+        .list(
+            "devices", \.image.devices, .fixed,
+            Flag(
+                "--device", "DEVICE", "a device of this host for it, such as /dev/dri or nvidia.com/gpu=all"),
+            example: "/dev/ttyUSB0:/dev/modem",
+            """
+            The devices of the host that the program needs: `/dev/dri`, `/dev/ttyUSB0:/dev/modem` (the host's, then the \
+            image's), or by their names in a CDI file, `nvidia.com/gpu=0` or `gpu=all`. `mesh apply` runs it on a host that \
+            has them.
+            """,
+            value: { .text($0.spelling) },
+            read: { (text, _) throws(ConfigurationError) in try Device(parsing: text) }),
         .single(
             "hostname", \.image.hostName, .fixed, example: "web-1",
             "What a program of an image takes its host's name to be, if not the workload's name.",

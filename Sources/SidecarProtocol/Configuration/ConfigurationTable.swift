@@ -59,7 +59,7 @@ extension ConfigurationKey {
             name, and a command or `{command: [python3, worker.py], environment: {QUEUE: mail}, folder: jobs, restart: \
             on-failure}`. One that ends is started again, unless its `restart` is `on-failure` or `never`. The \
             certificate names the first one's executable. Each may have an `image` of its own, and with it `entrypoint`, \
-            `user`, `volumes`, `capabilities`, `read-only` and `stop-signal`. `needs: [proxy, "migrate:completed"]` has others \
+            `user`, `volumes`, `devices`, `capabilities`, `read-only` and `stop-signal`. `needs: [proxy, "migrate:completed"]` has others \
             begin, or succeed, before it; a `helper: true` ends with the others. With a `health` of its own one that is unhealthy \
             is started anew alone, and with `ready` callers find the workload only while that program is ready, too.
             """,

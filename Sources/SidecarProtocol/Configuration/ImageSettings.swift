@@ -12,6 +12,7 @@ package struct ImageSettings: Hashable, Sendable {
     /// Where the program begins; empty for the image's folder, or the launcher's.
     package var folder = ""
     package var volumes: [Volume] = []
+    package var devices: [Device] = []
     /// What the program takes its host's name to be; empty for the workload's.
     package var hostName = ""
     /// Rights of root that are added (`NET_ADMIN`) or taken away (`-CHOWN`), beyond docker's usual ones; `ALL` is each.
@@ -242,11 +243,12 @@ extension ImageSettings {
 
 extension ImageSettings {
     package var item: CBOR {
-        .array([
+        let parts: [CBOR] = [
             .text(name), .array(entrypoint.map { .text($0) }), .array(environment.map { .text($0) }),
             .text(folder), .array(volumes.map { .text($0.spelling) }), .text(hostName),
             .array(capabilities.map { .text($0) }), .bool(isReadOnly), .text(stopSignal),
-        ])
+        ]
+        return .array(parts + (devices.isEmpty ? [] : [CBOR.array(devices.map { .text($0.spelling) })]))
     }
 
     package init(_ item: CBOR) throws(CBORError) {
@@ -273,6 +275,10 @@ extension ImageSettings {
                 throw .unexpected(field: "volumes")
             }
             volumes.append(volume)
+        }
+        for spelling in parts.count > 9 ? try texts(parts[9]) : [] {
+            guard let device = try? Device(parsing: spelling) else { throw .unexpected(field: "devices") }
+            devices.append(device)
         }
     }
 }

@@ -43,7 +43,7 @@ package struct Wish: Hashable, Sendable {
     package var volumes: [String] = []
     /// Programs of the host's that it runs, as it names them.
     package var programs: [String] = []
-    /// Files and folders of the host's that it has to have.
+    /// Files, folders and devices that its host has to have. Earlier releases take a CDI name for a file, and so refuse it.
     package var paths: [String] = []
     /// Volumes that are one small file, and come along.
     package var files: [CarriedFile] = []

@@ -136,7 +136,7 @@ extension WorkloadProgram.Need {
 extension WorkloadProgram {
     /// Keys that say of one program's image what they say of a workload's.
     package static let imageKeys = [
-        "image", "entrypoint", "user", "volumes", "capabilities", "read-only", "stop-signal",
+        "image", "entrypoint", "user", "volumes", "devices", "capabilities", "read-only", "stop-signal",
     ]
 
     /// As a config file has it.

@@ -18,7 +18,7 @@ struct LaunchFlagsTests {
         "listen": ["127.0.0.1:7000"], "advertise": ["127.0.0.1:7001"],
         "publish": ["443:8443"], "publishes": ["orders.*@shop/*"], "subscribes": ["orders.*"],
         "log": ["10mb"], "image": ["nginx:1.27"], "environment": ["A=b c"], "folder": ["/srv"],
-        "volumes": ["data:/var/lib/data"], "limits": ["memory=64m"],
+        "volumes": ["data:/var/lib/data"], "devices": ["/dev/dri"], "limits": ["memory=64m"],
     ]
 
     private func flags(_ texts: [String: [String]] = texts) throws -> LaunchFlags {

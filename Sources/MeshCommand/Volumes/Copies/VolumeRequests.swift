@@ -136,7 +136,11 @@ struct VolumeRequests {
     private func prepare(_ group: VolumeGroup) throws {
         try refuseUninvited(group)
         for member in group.members {
-            if let path = member.wish.paths.first(where: { FileStatus($0) == nil }) {
+            let described = member.wish.paths.filter { !$0.hasPrefix("/") }
+            let failure =
+                described.isEmpty ? "" : DeviceCatalog(paths.deviceFolders).edits(of: described).failure
+            guard failure.isEmpty else { throw Complaint(failure, fix: "\(member.wish.workload) needs it") }
+            if let path = member.wish.paths.first(where: { $0.hasPrefix("/") && FileStatus($0) == nil }) {
                 throw Complaint(
                     "\(path) isn't there, which \(member.wish.workload) mounts",
                     fix: "copy it there: mesh moves named volumes alone")

@@ -1,0 +1,72 @@
+// A service's devices and GPUs.
+
+import SidecarProtocol
+
+extension ComposeService {
+    /// `/dev/dri`, `/dev/ttyUSB0:/dev/modem`, `/dev/fuse:/dev/fuse:rwm` or `nvidia.com/gpu=all`.
+    mutating func readDevices(_ value: ComposeValue) throws(FileNote) {
+        for item in value.items {
+            var text = try (item["source"] ?? item).string("devices")
+            if text.hasPrefix("/") {
+                for key in ["target", "permissions"] {
+                    if let part = try item[key]?.string(key) { text += ":" + part }
+                }
+            }
+            let device = try item.checked { () throws(ConfigurationError) in try Device(parsing: text) }
+            // As a volume, hosts of earlier releases can run it, too.
+            guard case .path(let path, let target, let permissions) = device, !(path + target).contains(":")
+            else {
+                add(device)
+                continue
+            }
+            if !permissions.contains("r") || !permissions.contains("w") {
+                tell(
+                    .otherwise("the program has your own rights to \(path), not :\(permissions)"),
+                    at: item.line)
+            }
+            try mount(.path(path), at: target, item)
+        }
+    }
+
+    /// `gpus: all`, or the entries of `gpus` and of `deploy.resources.reservations.devices`.
+    mutating func readDeviceRequests(_ value: ComposeValue) throws(FileNote) {
+        for item in value.items {
+            let driver = try item["driver"]?.string("driver") ?? ""
+            let kind = ["", "cdi"].contains(driver) ? "gpu" : "\(driver).com/gpu"
+            var names = try item["device_ids"]?.strings("device_ids") ?? []
+            if names.isEmpty {
+                let count = try item["count"]?.string("count") ?? item.text ?? "all"
+                if let number = UInt8(count) {
+                    names = (0..<number).map { "\($0)" }
+                } else if count == "all" || count == "-1" {
+                    names = ["all"]
+                } else {
+                    throw item.note("\"\(count)\" is no number of devices", fix: "write all, or 1")
+                }
+            }
+            for name in names {
+                let text = name.contains("=") ? name : "\(kind)=\(name)"
+                add(try item.checked { () throws(ConfigurationError) in try Device(parsing: text) })
+            }
+        }
+    }
+
+    /// Without other keys, NVIDIA's runtime gives the GPUs that a variable of the service names.
+    mutating func addDevicesOfRuntime(_ value: ComposeValue) throws(FileNote) {
+        guard !configuration.image.devices.contains(where: { !$0.onHost.hasPrefix("/") })
+        else { return }
+        let start = "NVIDIA_VISIBLE_DEVICES="
+        let names =
+            configuration.image.environment.last { $0.hasPrefix(start) }?.dropFirst(start.count) ?? "all"
+        for name in names.split(separator: ",") where name != "void" && name != "none" {
+            add(
+                try value.checked { () throws(ConfigurationError) in
+                    try Device(parsing: "nvidia.com/gpu=\(name)")
+                })
+        }
+    }
+
+    private mutating func add(_ device: Device) {
+        if !configuration.image.devices.contains(device) { configuration.image.devices.append(device) }
+    }
+}

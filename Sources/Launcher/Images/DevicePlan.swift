@@ -1,0 +1,125 @@
+// The devices of a launch: found on this host, and turned into mounts, variables and groups.
+
+import Glibc
+import SidecarProtocol
+
+struct DevicePlan {
+    private(set) var volumes: [MountedVolume] = []
+    private(set) var edits = DeviceEdits()
+    /// The groups of the devices, for an image's user where root launches.
+    private(set) var groups: [UInt32] = []
+    /// An ordinary user reaches a device by a group such as dialout, which the namespace can keep but not name.
+    private(set) var keepsGroups = false
+
+    init(_ settings: ImageSettings, programs: Programs) throws(LaunchFailure) {
+        var names: [String] = []
+        for device in settings.devices {
+            guard case .path(let path, let target, let permissions) = device else {
+                names.append(device.onHost)
+                continue
+            }
+            try add(node: .init(path, at: target))
+            if !permissions.contains("w") || !permissions.contains("r") {
+                StandardStreams.complain(
+                    "\(device.spelling): the program has your own rights to it, since :\(permissions) can't be enforced"
+                )
+            }
+        }
+        // Compose files give their devices as volumes, which hosts of earlier releases understand.
+        for volume in settings.volumes {
+            guard case .path(let path) = volume.source, Device.isHardware(path) else { continue }
+            noteGroups(of: try DevicePlan.find(path).path)
+        }
+        if !names.isEmpty { try add(described: names, programs) }
+    }
+
+    /// The variables of the CDI files go over the image's, and under the workload's own.
+    func extend(_ variables: inout WorkloadEnvironment, under own: [String]) {
+        for variable in edits.environment {
+            let name = variable.prefix { $0 != "=" } + "="
+            if !own.contains(where: { $0.hasPrefix(name) }) { variables.set(SystemText(variable)) }
+        }
+    }
+
+    /// The loader's cache of an image doesn't know the driver's libraries.
+    func addLibraries(to variables: inout WorkloadEnvironment) {
+        guard !edits.libraryFolders.isEmpty else { return }
+        let folders = [variables.value("LD_LIBRARY_PATH") ?? []] + edits.libraryFolders.map { Array($0.utf8) }
+        let path = folders.filter { !$0.isEmpty }.joined(separator: [UInt8(ascii: ":")])
+        variables.set(SystemText(Array("LD_LIBRARY_PATH=".utf8) + path))
+    }
+
+    private mutating func add(described names: [String], _ programs: Programs) throws(LaunchFailure) {
+        var output: [UInt8] = []
+        _ = try Spawn.run([try programs.own("mesh"), DeviceEdits.verb] + names, output: &output)
+        guard let edits = DeviceEdits(canonical: output) else {
+            throw LaunchFailure("the CDI files can't be read", fix: "install all of mesh's programs together")
+        }
+        guard edits.failure.isEmpty else { throw LaunchFailure(edits.failure, fix: "") }
+        self.edits = edits
+        for note in Set(edits.notes).sorted() { StandardStreams.complain(note) }
+        if geteuid() == 0 { groups += edits.groups }
+        for node in edits.nodes { try add(node: node) }
+        for mount in edits.readOnlyMounts + edits.writableMounts {
+            guard let (path, _) = MaskPlan.look(mount.source) else {
+                throw LaunchFailure(
+                    "\(mount.source) isn't there, which the CDI file of \(names.joined(separator: ", ")) names",
+                    fix: "generate that file anew, as after each update of the driver")
+            }
+            add(path, at: mount.target, isReadOnly: !edits.writableMounts.contains(mount))
+        }
+    }
+
+    private mutating func add(node: DeviceEdits.Place) throws(LaunchFailure) {
+        let (path, kind) = try DevicePlan.find(node.source)
+        guard kind == .folder || DevicePlan.group(ofDevice: path) != nil else {
+            throw LaunchFailure("\(node.source) is no device", fix: "give a file to an image as a volume")
+        }
+        guard kind == .folder || access(path, R_OK) == 0 || access(path, W_OK) == 0 else {
+            let group = DevicePlan.group(ofDevice: path).flatMap { $0 == 0 ? nil : getgrgid($0) }
+            throw LaunchFailure(
+                "you may not open the device \(node.source)",
+                fix: group.map {
+                    "as root: usermod -aG \(String(cString: $0.pointee.gr_name)) USER, and log in anew"
+                }
+                    ?? "give it a group of yours by a rule of udev")
+        }
+        noteGroups(of: path)
+        add(path, at: node.target, isReadOnly: false)
+    }
+
+    private mutating func add(_ path: String, at target: String, isReadOnly: Bool) {
+        volumes.removeAll { $0.target == target }
+        volumes.append(MountedVolume(source: .host(path), target: target, isReadOnly: isReadOnly))
+    }
+
+    /// Of a device, or of those in a folder such as /dev/dri or /dev/bus/usb.
+    private mutating func noteGroups(of path: String, depth: Int = 0) {
+        guard let group = DevicePlan.group(ofDevice: path) else {
+            guard depth < 2 else { return }
+            for name in Folders.list(path) { noteGroups(of: "\(path)/\(name)", depth: depth + 1) }
+            return
+        }
+        guard group != 0, !groups.contains(group) else { return }
+        if geteuid() == 0 {
+            groups.append(group)
+        } else {
+            var own = [gid_t](repeating: 0, count: Int(max(0, getgroups(0, nil))))
+            if getgroups(Int32(own.count), &own) > 0, own.contains(group) { keepsGroups = true }
+        }
+    }
+
+    /// Nil for a file of another kind.
+    private static func group(ofDevice path: String) -> gid_t? {
+        var status = stat()
+        return lstat(path, &status) == 0 && [S_IFCHR, S_IFBLK].contains(status.st_mode & S_IFMT)
+            ? status.st_gid : nil
+    }
+
+    private static func find(_ path: String) throws(LaunchFailure) -> (path: String, kind: MaskPlan.Kind) {
+        guard let found = MaskPlan.look(path) else {
+            throw LaunchFailure("the device \(path) isn't there", fix: "attach it, or take it out")
+        }
+        return found
+    }
+}

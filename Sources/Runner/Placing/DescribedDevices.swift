@@ -1,0 +1,44 @@
+// Whether this host has the devices that specs name by CDI. `mesh` reads the files, and is asked anew when they change.
+
+import Glibc
+import SidecarProtocol
+import SystemIO
+
+final class DescribedDevices {
+    /// The files' names, sizes and times, when the answers were given.
+    private var files: [String] = []
+    private var answers: [String: DeviceEdits] = [:]
+
+    /// Why a device can't be had here; nil where it can.
+    func obstacle(to name: String, _ paths: MeshPaths) -> String? {
+        let now = paths.deviceFolders.flatMap { folder in
+            OwnFile.list(folder).sorted().map { file -> String in
+                var status = stat()
+                stat("\(folder)/\(file)", &status)
+                return
+                    "\(folder)/\(file) \(status.st_size) \(status.st_ctim.tv_sec).\(status.st_ctim.tv_nsec)"
+            }
+        }
+        if now != files { (files, answers) = (now, [:]) }
+        if answers[name] == nil, !files.isEmpty { answers[name] = DescribedDevices.ask(name) }
+        guard let edits = answers[name], edits.failure.isEmpty else { return "no CDI file describes \(name)" }
+        return edits.nodes.first { access($0.source, F_OK) != 0 }.map {
+            "\($0.source) of \(name) isn't there"
+        }
+    }
+
+    private static func ask(_ name: String) -> DeviceEdits? {
+        var ends: [Int32] = [-1, -1]
+        guard let own = try? RunnerProgram.ownPath(), let slash = own.lastIndex(of: "/"), pipe(&ends) == 0
+        else {
+            return nil
+        }
+        defer { close(ends[0]) }
+        let words: [String] = [own[...slash] + "mesh", DeviceEdits.verb, name]
+        let child = ProgramStart(words, descriptors: [.null(0), .copy(ends[1], to: 1), .close(ends[0])]).run()
+        close(ends[1])
+        guard let child else { return nil }
+        defer { _ = ProgramStart.wait(for: child) }
+        return FileBytes.read(ends[0], upTo: .max).flatMap(DeviceEdits.init(canonical:))
+    }
+}

@@ -1,0 +1,129 @@
+// A device of the host that a workload gets, as docker's `--device` names it.
+
+import Primitives
+
+package enum Device: Hashable, Sendable {
+    /// `/dev/ttyUSB0:/dev/modem:rw`: a device's file, or a folder of them.
+    case path(String, target: String, permissions: String)
+    /// `nvidia.com/gpu=all`: one that a CDI file describes. The kind `gpu` is that of any vendor.
+    case described(kind: String, name: String)
+
+    package init(parsing text: String) throws(ConfigurationError) {
+        let refusal = ConfigurationError(
+            "\"\(text)\" is no device",
+            fix: "write /dev/dri, /dev/ttyUSB0:/dev/modem, or a name of a CDI file such as nvidia.com/gpu=all"
+        )
+        guard text.hasPrefix("/") else {
+            let parts = text.split(separator: "=", omittingEmptySubsequences: false).map(String.init)
+            guard parts.count == 2, parts[0] == "gpu" || parts[0].split(separator: "/").count == 2,
+                parts.allSatisfy(Device.isName)
+            else { throw refusal }
+            self = .described(kind: parts[0], name: parts[1])
+            return
+        }
+        var parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
+        func endsInPermissions(_ text: String) -> Bool {
+            text.split(separator: ":", omittingEmptySubsequences: false).last?.allSatisfy("rwm".contains)
+                == true
+        }
+        let permissions = endsInPermissions(text) ? parts.removeLast() : "rwm"
+        // Names below /dev/disk/by-path and /dev/serial/by-path have colons of their own.
+        let split = parts.indices.dropFirst().first { parts[$0].hasPrefix("/") } ?? parts.count
+        let (source, target) = (
+            parts[..<split].joined(separator: ":"), parts[split...].joined(separator: ":")
+        )
+        guard !permissions.isEmpty, !parts.contains(""),
+            let path = try? ConfigurationGrammar.volumeTarget(source),
+            let place = try? ConfigurationGrammar.volumeTarget(target.isEmpty ? source : target),
+            !endsInPermissions(path), !endsInPermissions(place)
+        else { throw refusal }
+        self = .path(path, target: place, permissions: permissions)
+    }
+
+    private static func isName(_ text: String) -> Bool {
+        text.utf8.first.map(NetworkLiteral.isAlphanumeric) == true && text.utf8.count <= 255
+            && text.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || "-_.:/".utf8.contains($0) }
+    }
+
+    package var spelling: String {
+        guard case .path(let path, let target, let permissions) = self else { return onHost }
+        return path + (target == path ? "" : ":" + target) + (permissions == "rwm" ? "" : ":" + permissions)
+    }
+
+    /// What a host must have: a whole path, or a CDI name.
+    package var onHost: String {
+        switch self {
+        case .path(let path, _, _): path
+        case .described(let kind, let name): "\(kind)=\(name)"
+        }
+    }
+
+    /// Whether a path of the host's stands for hardware, which may be unplugged and is never made.
+    package static func isHardware(_ path: String) -> Bool {
+        path.hasPrefix("/dev/") && !path.hasPrefix("/dev/shm/")
+    }
+}
+
+/// What CDI files say that a program needs for some devices. `mesh` reads those files for the launcher and the runner.
+package struct DeviceEdits: Hashable, Sendable {
+    /// The hidden verb of `mesh` that takes CDI names and writes this.
+    package static let verb = "device-edits"
+
+    package struct Place: Hashable, Sendable {
+        package let source: String
+        package let target: String
+
+        package init(_ source: String, at target: String) { (self.source, self.target) = (source, target) }
+    }
+
+    package var nodes: [Place] = []
+    /// The driver's libraries and tools.
+    package var readOnlyMounts: [Place] = []
+    package var writableMounts: [Place] = []
+    /// Symbolic links in the image; `source` is what a link holds.
+    package var links: [Place] = []
+    /// `NAME=value`.
+    package var environment: [String] = []
+    /// Folders with the driver's libraries that a loader doesn't search by itself.
+    package var libraryFolders: [String] = []
+    package var groups: [UInt32] = []
+    /// What the files ask for, and isn't done.
+    package var notes: [String] = []
+    /// Why the devices can't be had here, and what to do; empty where they can.
+    package var failure = ""
+
+    package init() {}
+
+    package func encoded() -> [UInt8] {
+        let places = [nodes, readOnlyMounts, writableMounts, links].map {
+            $0.flatMap { [$0.source, $0.target] }
+        }
+        let lists = places + [environment, libraryFolders, groups.map { "\($0)" }, notes, [failure]]
+        return CBOR.array(lists.map { .array($0.map { .text($0) }) }).encoded()
+    }
+
+    package init?(canonical bytes: [UInt8]) {
+        guard case .array(let items)? = try? CBOR(canonical: bytes), items.count >= 9 else { return nil }
+        func texts(_ index: Int) -> [String] {
+            guard case .array(let parts) = items[index] else { return [] }
+            return parts.compactMap { if case .text(let text) = $0 { text } else { nil } }
+        }
+        func places(_ index: Int) -> [Place] {
+            let texts = texts(index)
+            return stride(from: 1, to: texts.count, by: 2).map { Place(texts[$0 - 1], at: texts[$0]) }
+        }
+        (nodes, readOnlyMounts, writableMounts, links) = (places(0), places(1), places(2), places(3))
+        (environment, libraryFolders, groups) = (texts(4), texts(5), texts(6).compactMap { UInt32($0) })
+        (notes, failure) = (texts(7), texts(8).joined())
+    }
+}
+
+extension MeshPaths {
+    /// Where CDI files lie. A device of a later folder holds over one of the same name in an earlier one.
+    package var deviceFolders: [String] { ["/etc/cdi", "/var/run/cdi", config + "/cdi"] }
+}
+
+extension WorkloadConfiguration {
+    /// Of the workload and of its programs.
+    package var devices: [Device] { image.devices + programs.flatMap(\.image.devices) }
+}
