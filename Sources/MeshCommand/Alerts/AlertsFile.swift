@@ -33,8 +33,8 @@ enum AlertsFile {
     static func refuse(inCompose file: String) throws(ConfigurationFailure) {
         let bytes = try ConfigurationSource.content(file, atMost: Limits.composeFileBytesMaximum)
         guard bytes.contains("alerts:".utf8),
-            let root = try? ComposeDocument.read(bytes, ComposeSource(path: file, folder: "/")),
-            let found = root["x-mesh"]?["alerts"] ?? root["alerts"]
+            let roots = try? ComposeDocument.read(bytes, ComposeSource(path: file, folder: "/")),
+            let found = roots.compactMap({ $0["x-mesh"]?["alerts"] ?? $0["alerts"] }).first
         else { return }
         let problem = ConfigurationProblem(
             line: found.line, "alerts are the whole domain's, not a project's", fix: advice)
