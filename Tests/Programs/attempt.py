@@ -47,7 +47,7 @@ def prefix(program, name, parties, is_mesh):
         return f"ip netns exec {name}" if program.apart else ""
     calls = "".join(f" --call {other}" for other in [*parties, "absent"] if other != name)
     accepts = "".join(f" --accept {other}" for other in parties if other != name)
-    return f"mesh-launch --name {name} --serve any {program.options}{accepts}{calls} --"
+    return f"mesh-launch --name {name} {program.options}{accepts}{calls} --"
 
 
 def start(script, log, environment, *arguments):

@@ -18,8 +18,8 @@ class Program:
     prepare: str = ""
     # Without mesh, each server and the client have a machine of their own: a network namespace.
     apart: bool = False
-    # Further options of its servers' mesh-launch.
-    options: str = ""
+    # The ports that its servers serve.
+    options: str = "--serve any"
     # Why it may differ behind mesh.
     reason: str = ""
 

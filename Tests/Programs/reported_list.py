@@ -54,7 +54,7 @@ REPORTED = [
     served("curl --interface eth0", "addresses", WEB, "curl -sS --interface eth0 http://server.mesh:8000/", "hello", PAGE,
            apart=True),
     served("zeroconf", "addresses", small("zeroconf-server"), small("zeroconf-client"), "printer", apart=True,
-           reason="multicast isn't carried between workloads"),
+           reason="mDNS needs `--lan discover`, as `mesh why` says"),
     served("nc -l", "ports", "sh -c 'sleep 7; nc -l -p 7600 >got; exec sleep infinity'",
            "echo backup | nc -N -w 3 server.mesh 7600 && sleep 0.2 && cat got", "backup", apart=True),
     Program("openvpn, equal ports", "ports", "cat a.log b.log | grep -c 'Peer Connection Initiated'", "2",
@@ -90,7 +90,8 @@ REPORTED = [
             {"web": WEB, "server": "nginx -c $PWD/nginx.conf"},
             PAGE + "echo nameserver 127.0.0.53 >/etc/resolv.conf; dnsmasq -R -z -a 127.0.0.53\n" + write("nginx.conf", """
                 daemon off; events {} http { server { listen 8080; resolver 127.0.0.53 ipv6=off;
-                    location / { set $to web.mesh; proxy_pass http://$to:8000; } } }""")),
+                    location / { set $to web.mesh; proxy_pass http://$to:8000; } } }"""),
+            options="--serve 8000 --serve 8080"),
     served("python, calls its own name", "addresses", small("own-name"), "curl -sS http://server.mesh:8000/ && cat own",
            "hellohello"),
     Program("killall", "processes", "$L sh -c 'trap \"echo ended; exit 3\" TERM; : >ready; while :; do sleep 0.1; done' &\n"
