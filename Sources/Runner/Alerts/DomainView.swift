@@ -15,6 +15,10 @@ struct DomainView {
     private var resumesAt = MonotonicTime(nanoseconds: 0)
     /// Since when the heartbeat of a manager has named a record that hasn't come.
     private var behindSince: [String: MonotonicTime] = [:]
+    /// The last revision of each host's record, and when one came from a host that is taken for dead.
+    private var revisions: [String: (number: UInt64, cameAt: MonotonicTime?)] = [:]
+    /// When each trouble of a host of an earlier release was last seen.
+    private var inferred: [Trouble: MonotonicTime] = [:]
     /// Whether the ledger has all that the living managers know.
     private(set) var isSettled = false
 
@@ -39,7 +43,7 @@ struct DomainView {
             isComplete = isComplete && isHeard
             if isHeard, placing.placer.isAlive(host, at: now) {
                 view.living[host] = sheet.begun
-                view.troubles += placing.reports.heard[host]?.troubles ?? DomainView.troubles(of: sheet)
+                view.troubles += placing.reports.heard[host]?.troubles ?? troubles(of: sheet, at: now)
                 continue
             }
             (view.silent[host], silent[host]) = (sheet.begun, silentSince[host] ?? now)
@@ -53,8 +57,9 @@ struct DomainView {
         silentSince = silent
         view.managers = view.living.keys.filter { $0 == placing.host || managers.records[$0] != nil }.sorted()
         view.unknown.formUnion(incidents.map(\.trouble).filter { isUnknown($0, view, placing) }.map(\.key))
+        let isAwaiting = awaitsHeartbeat(view, managers, at: now)
         isSettled =
-            hasAllRecords(view, placing, managers, at: now) && resumesAt <= now
+            hasAllRecords(view, placing, managers, at: now) && !isAwaiting && resumesAt <= now
             && (isComplete || now - since >= Limits.returnSpan)
         return view
     }
@@ -71,10 +76,27 @@ struct DomainView {
         return Trouble(.hostLost, on: sheet.host, "it doesn't answer; \(work)")
     }
 
-    /// Hosts of earlier releases report no troubles, but their status names the workloads that end again and again.
-    private static func troubles(of sheet: HostSheet) -> [Trouble] {
-        sheet.refusals.filter { $0.value.kind == .failing && !$0.key.isMeshOwn }.keys.sorted()
-            .map { Trouble(.restarting, "\($0)", on: sheet.host, "ends again and again") }
+    /// Hosts of earlier releases report no troubles. Their status names a workload that ends again and again, but only between
+    /// its runs.
+    private mutating func troubles(of sheet: HostSheet, at now: MonotonicTime) -> [Trouble] {
+        for (name, refusal) in sheet.refusals where refusal.kind == .failing && !name.isMeshOwn {
+            inferred[Trouble(.restarting, "\(name)", on: sheet.host, "ends again and again")] = now
+        }
+        inferred = inferred.filter { now - $0.value < Limits.calmSpan * 5 }
+        return inferred.keys.filter { $0.host == sheet.host }.sorted { $0.name < $1.name }
+    }
+
+    /// After a cut a manager's record may come before its heartbeat. Until that comes, the two hosts would take the duties from
+    /// each other again and again, and each would tell anew of the other's loss.
+    private mutating func awaitsHeartbeat(
+        _ view: AlertLedger.View, _ managers: DomainManagerKeys, at now: MonotonicTime
+    ) -> Bool {
+        for (host, record) in managers.records {
+            let known = revisions[host]
+            let cameAt = known?.number == record.revision ? known?.cameAt : now
+            revisions[host] = (record.revision, view.silent[host] == nil ? nil : cameAt)
+        }
+        return revisions.values.contains { $0.cameAt.map { now - $0 < Limits.hostSilenceSpan } == true }
     }
 
     /// The troubles of a silent host go on. That of a service of the domain is over only once an instance serves: it may be on

@@ -108,10 +108,11 @@ extension Runner {
             }
             alerting.channels[id] = channel
         }
-        // Another manager has got through.
+        // Another manager has got through, or the message was dropped.
         for receiver in alerting.settings.receivers
         where !alerting.status.ledger.incidents.contains(where: { $0.untold(to: receiver) > 0 }) {
             alerting.status.failures[receiver.id] = nil
+            if alerting.channels[receiver.id]?.running == nil { alerting.channels[receiver.id] = nil }
         }
     }
 }
