@@ -53,7 +53,7 @@ struct Mesh: ParsableCommand {
         subcommands: [
             Apply.self, Plan.self, Ps.self, Exec.self, Run.self, Stop.self, Restart.self, Rm.self,
             Rollback.self, ImageNoun.self, VolumeNoun.self, Status.self, Logs.self, Flows.self, Tap.self,
-            Trace.self, Edges.self, Page.self,
+            Trace.self, Edges.self, Page.self, SiteNoun.self,
             RecordsNoun.self, History.self, AlertsNoun.self,
             Whois.self, Why.self, Explain.self, Ping.self, Forward.self, Top.self, DrillNoun.self,
             BundleVerb.self, Metrics.self, Check.self, Reload.self, Shutdown.self, PolicyNoun.self, Lock.self,

@@ -55,7 +55,7 @@ package struct ComposePlan {
             // The lines of a step are told with its service.
             if project.steps.contains(entry.key) { own.drop { !$0.isRefusal } }
             inspection.append(own.findings)
-            offers += service.offers
+            offers += service.offers + [service.siteOffer].compactMap { $0 }
             proxy.add(service.routes)
             if !own.findings.contains(where: \.isRefusal) { workloads.append(service.workload) }
         }

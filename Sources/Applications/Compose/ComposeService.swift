@@ -267,6 +267,7 @@ package struct ComposeService {
             }
             try read(key, entry.value)
         }
+        completeSites()
         if let state = value["state"] { try readState(state) }
     }
 
@@ -282,6 +283,7 @@ package struct ComposeService {
     }
 
     private static func texts(_ value: ComposeValue, of key: ConfigurationKey) throws(FileNote) -> [String] {
+        if key.form == .sites { return try siteTexts(value) }
         guard key.isList else { return [try value.string(key.name)] }
         guard key.form == .pairs, value.text == nil else {
             return try value.strings(key.name, joint: key.joint)

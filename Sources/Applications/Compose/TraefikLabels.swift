@@ -106,9 +106,7 @@ extension ComposeService {
     mutating func readLabels(_ value: ComposeValue) throws(FileNote) {
         let labels = try value.pairs().map { (key: $0.key, value: $0.value.text ?? "") }
         guard labels.contains(where: { $0.key.lowercased().hasPrefix("traefik.") }) else { return }
-        let exposed = (self.value["expose"]?.items ?? []).compactMap { $0.text?.prefix { $0 != "/" } }.map(
-            String.init)
-        routes = TraefikLabels.read(labels, service: configuration.workload.name, ports: exposed)
+        routes = TraefikLabels.read(labels, service: configuration.workload.name, ports: exposedPorts)
         tell(
             .otherwise(
                 routes.isEmpty

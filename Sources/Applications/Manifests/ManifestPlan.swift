@@ -196,6 +196,8 @@ package struct ManifestPlan {
         }
         let published = services.publications(policies, freePort)
         workloads += services.relays.map { $0.workload(relay) }
+        let ingress = IngressSites(services.routes, objects)
+        findings += ingress.findings
         let members = services.callees.map(\.member)
         var refused: Set<WorkloadName> = []
         for index in workloads.indices {
@@ -213,6 +215,7 @@ package struct ManifestPlan {
                 isAny || serves.contains($0.key)
             }
             workloads[index].configuration.publish += published[name] ?? []
+            workloads[index].configuration.place.sites = ingress.sites[name] ?? []
             if services.findsUnready(name) { workloads[index].configuration.findUnready() }
             for relay in services.relays { relay.connect(&workloads[index].configuration) }
         }

@@ -208,12 +208,10 @@ extension ManifestField {
             "trafficDistribution", fate: .withoutEffect(.networks))
 
     static let ingress: [ManifestField] = [
-        ManifestField(
-            "rules", .otherwise("mesh speaks no HTTP; mesh plan shows a Caddyfile that does the same")),
-        ManifestField(
-            "defaultBackend", .otherwise("mesh speaks no HTTP; let Caddy lead to the Service by its name")),
+        ManifestField("rules", .asWritten, "each becomes a [site](SITES.md#ingress)"),
+        ManifestField("defaultBackend", .asWritten, "serves all other names, by plain HTTP"),
         ManifestField("ingressClassName", .withoutEffect(.notes)),
-        ManifestField("tls", .otherwise("Caddy fetches certificates by itself")),
+        ManifestField("tls", .asWritten, "by its Secret; without that, mesh obtains the certificate"),
     ]
 
     private static let choice = all("matchLabels", "matchExpressions")

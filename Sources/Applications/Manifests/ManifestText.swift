@@ -64,7 +64,7 @@ package enum ManifestText {
     // MARK: Base64
 
     /// The bytes of a Secret's value; nil where it isn't Base64.
-    static func base64(_ text: String) -> [UInt8]? {
+    package static func base64(_ text: String) -> [UInt8]? {
         let letters = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
         var bytes: [UInt8] = []
         var held: UInt32 = 0

@@ -59,7 +59,8 @@ struct Apply: Verb {
         try applied.manifests?.prepare(in: paths, isTrial: diff)
         try applied.takeImages(in: paths, pulls: !diff, isAnew: pull)
         let needs = try AppliedNeeds(applied.workloads, in: paths)
-        let workloads = try AppliedPlaces.complete(applied.workloads, on: host)
+        let workloads = try AppliedSites.complete(
+            AppliedPlaces.complete(applied.workloads, on: host), options.place)
         // A first runner moves this user's node, and so comes before that is waited for.
         if guests != 0 { _ = try RunnerClient.started(options.place) }
         let invitation = try guests == 0 ? nil : Apply.invite(guests, options)
@@ -67,6 +68,7 @@ struct Apply: Verb {
             workloads, options.place, trustDomain: trustDomain, isTrial: diff, hasGuests: invitation != nil)
         var outcomes = KeptOutcomes()
         if diff { deployment.plan(&outcomes) } else { try deployment.carryOut(&outcomes) }
+        if !diff { try AppliedSites.report(workloads, paths, &outcomes) }
         let alertNotes = try applied.alerts?.carryOut(options.place, isTrial: diff, &outcomes) ?? []
         let advice = !diff && (deployment.isNew || applied.alerts != nil) ? Comeback().advice : nil
         var answer = outcomes.answer(json: options.json)

@@ -22,6 +22,7 @@ struct Check: Verb {
         findings += OperatingHosts.findings(paths)
         findings += InstanceChecks.findings(paths)
         findings += VolumeChecks.findings(paths)
+        findings += SiteReport.findings(paths)
         findings += PolicyChecks.findings(paths)
         findings += StoredAlerts.findings(paths)
         let exitCode: Int32 = findings.contains { $0.state == .bad } ? 1 : 0

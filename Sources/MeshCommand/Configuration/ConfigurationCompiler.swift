@@ -201,7 +201,7 @@ package struct ConfigurationCompiler {
                 }
                 lines[key.name, default: []].append(line)
             }
-        case .texts, .ports, .callers, .publications, .channels:
+        case .texts, .ports, .callers, .publications, .sites, .channels:
             for item in items(value, key) {
                 let entry: Void? = read { () throws(ConfigurationProblem) in
                     try ConfigurationCompiler.add(item, of: key, names, to: &configuration)
@@ -230,6 +230,9 @@ package struct ConfigurationCompiler {
             configuration.accepts.append(try accept(pairs, line: item.line, names))
         case (.channels, .mapping(let pairs)):
             let text = try channels(pairs, key, line: item.line)
+            try item.checked { () throws(ConfigurationError) in try key.read(text, names, &configuration) }
+        case (.sites, .mapping(let pairs)):
+            let text = try site(pairs)
             try item.checked { () throws(ConfigurationError) in try key.read(text, names, &configuration) }
         case (.publications, .mapping(let pairs)):
             let text = try publication(pairs, line: item.line)

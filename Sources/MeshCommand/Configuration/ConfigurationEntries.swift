@@ -91,6 +91,18 @@ extension ConfigurationCompiler {
         return place
     }
 
+    /// `{name: [example.com, www.example.com], port: 8080}`, as the one text that says the same.
+    static func site(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem) -> String {
+        var fields: [(key: String, text: String)] = []
+        for (name, value) in pairs {
+            let key = try text(name, "site")
+            // An empty list is refused: `from: []` must not let everybody in.
+            let items = if case .list(let list) = value.content, !list.isEmpty { list } else { [value] }
+            for item in items { fields.append((key, try text(item, key))) }
+        }
+        return Site.text(of: fields)
+    }
+
     /// `{from: client, ports: [8080]}`
     static func accept(
         _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int, _ names: ConfigurationNames

@@ -1,4 +1,4 @@
-// Keeps `mesh volume-agent` running once there are backups to make, or volumes in a domain of several hosts. It does that work
+// Keeps `mesh volume-agent` running once there are backups to make, sites to serve, or volumes in a domain of several hosts. It does that work
 // outside of the runner's loop, and ends with the runner.
 
 import CLinuxShims
@@ -24,7 +24,7 @@ struct VolumeAgentProcess {
         }
         if let due = startsAt, due <= now { startsAt = nil }
         guard process == nil, startsAt == nil else { return }
-        var isNeeded = VolumeAgentProcess.hasBackups(own)
+        var isNeeded = VolumeAgentProcess.hasBackups(own) || VolumeAgentProcess.hasSites(own)
         if let domain, now >= looksAt {
             looksAt = now + .milliseconds(500)
             let hosts = domain.placer.allHosts
@@ -32,12 +32,17 @@ struct VolumeAgentProcess {
                 !$0.volumes.isEmpty || !$0.details.volumeRecords.isEmpty
             }
             if hasData && hosts.count > 1 || VolumeAgentProcess.hasBackups(domain) { isNeeded = true }
+            if VolumeAgentProcess.hasSites(domain) { isNeeded = true }
         }
         if isNeeded { process = VolumeAgentProcess.start(launch) }
     }
 
     private static func hasBackups(_ placing: Placing) -> Bool {
         placing.works.values.contains { $0.place.data.backup != nil }
+    }
+
+    private static func hasSites(_ placing: Placing) -> Bool {
+        placing.works.values.contains { !$0.place.sites.isEmpty || $0.workload == .sites }
     }
 
     private static func start(_ launch: Launch) -> pid_t? {

@@ -54,6 +54,8 @@ final class Door: @unchecked Sendable {
     let epoll: Int32
     let sockets: NamespaceThread
     let isVeth: Bool
+    /// Whether the program is the server of sites, which listens for datagrams at `DoorAddress` and on its loopback.
+    let servesSites: Bool
     var rules = DoorRules()
     private var seenEpoch: UInt64 = 0
     var listeners: [Socket] = []
@@ -84,7 +86,8 @@ final class Door: @unchecked Sendable {
     static let ended: UInt32 = 0x2000 | UInt32(MESH_READY_ERR) | UInt32(MESH_READY_HUP)
 
     init(
-        sockets: NamespaceThread, isVeth: Bool, standIns: SharedStandIns, descriptorsMaximum: Int,
+        sockets: NamespaceThread, isVeth: Bool, servesSites: Bool = false, standIns: SharedStandIns,
+        descriptorsMaximum: Int,
         log: @escaping @Sendable (String) -> Void,
         report: @escaping @Sendable ([DoorReport], [DoorArrival]) -> Void
     ) throws(SystemError) {
@@ -93,7 +96,7 @@ final class Door: @unchecked Sendable {
         guard epoll >= 0, mesh_pipe(&ends) == 0 else { throw SystemError("epoll of published ports") }
         pipe = (ends[0], ends[1])
         self.sockets = sockets
-        self.isVeth = isVeth
+        (self.isVeth, self.servesSites) = (isVeth, servesSites)
         self.standIns = standIns
         tell = report
         self.log = log

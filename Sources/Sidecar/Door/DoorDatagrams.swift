@@ -115,6 +115,7 @@ final class DoorDatagrams {
             return nil
         }
         let association = Association(key, port, rule: decision.rule, ends: ends, at: Now.current().monotonic)
+        if door.servesSites { association.route = door.ways.isSeenAsItself(client) ? .client : .loopback }
         open(association)
         guard association.socket >= 0 else { return nil }
         associations[key] = association

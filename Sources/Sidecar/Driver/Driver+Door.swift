@@ -38,7 +38,8 @@ extension Driver {
         let bound = NIOLoopBound(self, eventLoop: loop)
         let (loop, logger) = (self.loop, self.logger)
         let door = try Door(
-            sockets: sockets, isVeth: isVeth, standIns: standIns,
+            sockets: sockets, isVeth: isVeth, servesSites: core.configuration.workload == .sites,
+            standIns: standIns,
             descriptorsMaximum: counters.descriptorsMaximum,
             log: { logger.warning("\($0)") },
             report: { reports, arrivals in

@@ -32,6 +32,8 @@ package struct ConfigurationKey: Sendable {
         case callers
         /// A list of published ports: `443:8443`, or `{port: 443, to: 8443}`.
         case publications
+        /// A list of sites: `app.example.com`, or `{name: app.example.com, port: 8080}`.
+        case sites
         /// A list of channels: `orders.*`, or `{channels: orders.*, to: billing}`.
         case channels
         /// A check: a text, a command's words, or `{test: …, interval: 10s}`.
@@ -92,7 +94,7 @@ package struct ConfigurationKey: Sendable {
 
     package var isList: Bool {
         switch form {
-        case .texts, .pairs, .ports, .callers, .publications, .channels, .programs: true
+        case .texts, .pairs, .ports, .callers, .publications, .sites, .channels, .programs: true
         case .schema, .workload, .namespace, .command, .text, .health: false
         }
     }

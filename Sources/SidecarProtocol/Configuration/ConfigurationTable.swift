@@ -5,7 +5,7 @@ import Primitives
 extension ConfigurationKey {
     package static let all =
         names + image + flows + network + knownNames + state + channels + sidecar + keeping + times + limits
-        + places
+        + places + [site]
 
     private static let names: [ConfigurationKey] = [
         ConfigurationKey(

@@ -51,6 +51,8 @@ package struct PlaceSettings: Hashable, Sendable {
     package var data = DataSettings()
     /// When the tags of its images are looked up, and followed to newer images.
     package var update = Schedule()
+    /// The names by which every host serves it to browsers.
+    package var sites: [Site] = []
 
     package init() {}
 }
@@ -146,13 +148,15 @@ extension PlaceSettings {
             number, .unsigned(reserve.memory), .unsigned(reserve.processors),
             .array(conditions.map { .text($0.spelling) }),
         ]
-        let updates = update != Schedule()
+        let updates = update != Schedule() || !sites.isEmpty
         let isLonger = range != nil || budget != nil || data != DataSettings() || updates
         guard isLonger || endsFirst || isExclusive || !home.isEmpty else { return .array(parts) }
         // Earlier versions read no further.
         var later: [CBOR] = isLonger ? [range?.item ?? .null, budget?.item ?? .null] : []
         if data != DataSettings() || updates { later.append(data.item) }
-        if updates { later.append(update.item) }
+        if updates { later.append(update == Schedule() ? .null : update.item) }
+        // As bytes, since answers that hold this are nested as deep as readers permit.
+        if !sites.isEmpty { later.append(.bytes(CBOR.array(sites.map(\.item)).encoded())) }
         return .array(parts + [.bool(endsFirst), .bool(isExclusive), .text(home)] + later)
     }
 
@@ -181,5 +185,10 @@ extension PlaceSettings {
         if parts[8] != .null { budget = try InstanceBudget(parts[8]) }
         if parts.count > 9, parts[9] != .null { data = try DataSettings(parts[9]) }
         if parts.count > 10, parts[10] != .null { update = try Schedule(parts[10]) }
+        if parts.count > 11, case .bytes(let bytes) = parts[11],
+            case .array(let items) = try CBOR(canonical: bytes)
+        {
+            sites = items.compactMap { Site($0) }
+        }
     }
 }

@@ -88,7 +88,8 @@ enum ComposePage {
         image's own ports are known only on hosts that have the image.
 
         A Traefik of another project doesn't see them. `mesh plan` then shows the Caddyfile that does the same by the services'
-        names, for the commonest of them: `Host`, `PathPrefix`, `stripprefix` and the port.
+        names, for the commonest of them: `Host`, `PathPrefix`, `stripprefix` and the port. It also prints the [`site:`](SITES.md)
+        line by which mesh itself serves them, and `VIRTUAL_HOST`.
 
 
         """

@@ -66,7 +66,7 @@ enum ManifestPage {
         .daemonSet: "a workload on each host",
         .job: "a workload that is tried again until it succeeds",
         .cronJob: "a workload that is started at its times",
-        .service: "names, ports, and ports of the host", .ingress: "a Caddyfile that `mesh plan` shows",
+        .service: "names, ports, and ports of the host", .ingress: "[sites](SITES.md#ingress) on every host",
         .configMap: "variables and files", .secret: "variables and files",
         .persistentVolumeClaim: "a volume that mesh keeps",
         .namespace: "its labels, for policies",

@@ -1,5 +1,5 @@
 // `mesh volume-agent`: this host's part in copying, moving and backing up volumes. The runner starts it once there are
-// backups to make, or volumes in a domain of several hosts, and it ends with the runner.
+// backups to make, sites to serve, or volumes in a domain of several hosts, and it ends with the runner.
 //
 // Theory of operation
 //
@@ -126,8 +126,12 @@ final class VolumeAgent {
 
     private func look() throws {
         let known = try VolumeGroup.known(paths)
+        let hasSites = SiteAgent.isNeeded(paths)
+        if hasSites { start("sites", retry: 0) { try SiteAgent(paths).run() } }
         // Its questions would keep an idle runner alive.
-        if DomainHosts.running(paths) == nil, known.allSatisfy({ $0.backupOwner == nil }) { exit(0) }
+        if !hasSites, DomainHosts.running(paths) == nil, known.allSatisfy({ $0.backupOwner == nil }) {
+            exit(0)
+        }
         let own = ImageHost.ownName(paths)
         for group in known where group.home.isEmpty || group.home == own {
             guard let backup = ScheduledBackup(group, paths), backup.isDue else { continue }

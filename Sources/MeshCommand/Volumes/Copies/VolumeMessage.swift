@@ -22,6 +22,8 @@ enum VolumeMessage: Equatable {
     case key(volume: String)
     /// Opens a `HeldRepository`. After `done`, the head and body of each request follow, and `bytes` answers them.
     case repository(volume: String, keyID: String)
+    /// A `SiteExchange.Message`, which `bytes` answers with another.
+    case sites([UInt8])
 
     case done
     case more
@@ -51,6 +53,7 @@ enum VolumeMessage: Equatable {
             case .bytes(let bytes): [.unsigned(61), .bytes(bytes)]
             case .key(let volume): [.unsigned(62), .text(volume)]
             case .repository(let volume, let id): [.unsigned(63), .text(volume), .text(id)]
+            case .sites(let bytes): [.unsigned(125), .bytes(bytes)]
             case .done: [.unsigned(20)]
             case .more: [.unsigned(21)]
             case .blocks(let files): [.unsigned(22), .array(files.map { .array($0.map { .unsigned($0) }) })]
@@ -83,6 +86,7 @@ enum VolumeMessage: Equatable {
         case (.unsigned(62), .text(let volume), _, _): self = .key(volume: volume)
         case (.unsigned(63), .text(let volume), .text(let id), _):
             self = .repository(volume: volume, keyID: id)
+        case (.unsigned(125), .bytes(let bytes), _, _): self = .sites(bytes)
         case (.unsigned(20), _, _, _): self = .done
         case (.unsigned(21), _, _, _): self = .more
         case (.unsigned(22), .array(let files), _, _): self = .blocks(try files.map(VolumeMessage.numbers))

@@ -63,6 +63,7 @@ struct VolumeRequests {
         case .key(let volume):
             return try BackupKey.answer(to: link.peer, for: try hosts.group(withVolume: volume), paths)
         case .repository(let volume, let id): try HeldRepository.serve(volume, keyID: id, over: link, hosts)
+        case .sites(let bytes): return try SiteExchange.answer(bytes, from: link.peer, paths)
         case .bytes, .done, .more, .blocks, .renewed, .refused: throw VolumeMessage.unexpected
         }
         return .done

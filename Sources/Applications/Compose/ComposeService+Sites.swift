@@ -1,0 +1,71 @@
+// `site:` under `x-mesh`, and the line that would do what a service's labels or variables ask of another proxy.
+
+import SidecarProtocol
+
+extension ComposeService {
+    /// The texts for the table of keys, one for each entry.
+    static func siteTexts(_ value: ComposeValue) throws(FileNote) -> [String] {
+        var texts: [String] = []
+        for item in value.items {
+            guard case .mapping(let entries) = item.content else {
+                texts.append(try item.string("site"))
+                continue
+            }
+            var fields: [(key: String, text: String)] = []
+            for entry in entries {
+                guard !entry.value.items.isEmpty else {
+                    throw entry.value.note(
+                        "a site's \(entry.key) holds nothing", fix: "add a value, or remove it")
+                }
+                for one in entry.value.items { fields.append((entry.key, try one.string(entry.key))) }
+            }
+            texts.append(Site.text(of: fields))
+        }
+        return texts
+    }
+
+    /// The ports of `expose`.
+    var exposedPorts: [String] {
+        (value["expose"]?.items ?? []).compactMap { $0.text?.prefix { $0 != "/" } }.map(String.init)
+    }
+
+    /// Gives sites without a port the exposed one.
+    mutating func completeSites() {
+        guard exposedPorts.count == 1 else { return }
+        for index in configuration.place.sites.indices where configuration.place.sites[index].port == nil {
+            configuration.place.sites[index].port = UInt16(exposedPorts[0])
+        }
+    }
+
+    /// Nil where it has a site, or wants none.
+    var siteOffer: FileNote? {
+        guard configuration.place.sites.isEmpty else { return nil }
+        let variables = (try? value["environment"]?.pairs()) ?? []
+        func variable(_ name: String) -> String? { variables.last { $0.key == name }?.value.text }
+        var all = routes
+        if let hosts = variable("VIRTUAL_HOST") {
+            let port = variable("VIRTUAL_PORT") ?? exposedPorts.first ?? "80"
+            let names = hosts.split { $0 == "," || $0 == " " }.map(String.init)
+            all.append(TraefikLabels.Route(hosts: names, path: variable("VIRTUAL_PATH"), target: ":\(port)"))
+        }
+        var entries: [String] = []
+        for route in all {
+            var fields = [("port", String(route.target.split(separator: ":").last ?? ""))]
+            if let path = route.path { fields.append(("path", path)) }
+            if route.isStripped { fields.append(("strip", "true")) }
+            guard let site = try? Site(fields: route.hosts.map { ("name", $0) } + fields) else { continue }
+            let names = site.names.map { $0.hasPrefix("*") ? "\"\($0)\"" : $0 }.joined(separator: ", ")
+            let rest = fields.map { ", \($0): \($1.contains(",") ? "\"\($1)\"" : $1)" }.joined()
+            let text = "{name: \(site.names.count == 1 ? names : "[\(names)]")\(rest)}"
+            if !entries.contains(text) { entries.append(text) }
+        }
+        guard let first = entries.first else { return nil }
+        let line = entries.count == 1 ? first : "[\(entries.joined(separator: ", "))]"
+        return FileNote(
+            entry.line,
+            ConfigurationError(
+                "mesh itself can serve \(entry.key) by HTTPS on every host (docs/SITES.md)",
+                fix: "add x-mesh: {site: \(line)}"),
+            file: value.source.path)
+    }
+}

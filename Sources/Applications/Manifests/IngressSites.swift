@@ -1,0 +1,114 @@
+// The rules of an Ingress, as sites of the workloads behind its Services.
+
+import SidecarProtocol
+
+struct IngressSites {
+    /// Annotations with this prefix are keys of `site:`.
+    private static let prefix = "mesh/site-"
+    private static let networks = ["whitelist-source-range", "allowlist-source-range"]
+    /// Parts of the annotations by which other controllers keep strangers out.
+    private static let guards = ["auth", "middlewares", "denylist", "snippet"]
+
+    private(set) var sites: [WorkloadName: [Site]] = [:]
+    private(set) var findings: [ComposeFinding] = []
+    private let routes: [ManifestNames.Route]
+    private let objects: ManifestObjects
+
+    init(_ routes: [ManifestNames.Route], _ objects: ManifestObjects) {
+        (self.routes, self.objects) = (routes, objects)
+        for ingress in objects.all(.ingress) {
+            for rule in ingress.spec?["rules"]?.items ?? [] {
+                for path in rule["http"]?["paths"]?.items ?? [] {
+                    add(path["backend"] ?? path, host: rule["host"]?.text, path: path, of: ingress)
+                }
+            }
+            if let backend = ingress.spec?["defaultBackend"] {
+                add(backend, host: nil, path: nil, of: ingress)
+            }
+        }
+    }
+
+    /// A rule that can't be served is left out, and the workloads run all the same.
+    private mutating func add(
+        _ backend: ComposeValue, host: String?, path: ComposeValue?, of ingress: ManifestObject
+    ) {
+        do throws(FileNote) {
+            let (workload, port) = try target(backend, in: ingress.namespace)
+            var fields = [("name", host ?? "*"), ("port", "\(port)"), ("path", path?["path"]?.text ?? "")]
+            if path?["pathType"]?.text == "Exact" { fields.append(("exact", "true")) }
+            fields += try annotations(of: ingress)
+            let tls = ingress.spec?["tls"]?.items.first { entry in
+                let hosts = entry["hosts"]?.items.compactMap(\.text) ?? []
+                let wildcard = "*" + (host ?? "").drop { $0 != "." }
+                return host.map { hosts.isEmpty || hosts.contains($0) || hosts.contains(wildcard) } ?? false
+            }
+            let contents = try secret(tls?["secretName"]?.text, in: ingress.namespace)
+            if tls == nil || !contents.isEmpty { fields.removeAll { $0.0 == "authority" } }
+            if tls == nil { fields.append(("authority", "none")) }
+            fields += contents.keys.sorted().map { ($0, "Secret/\(tls?["secretName"]?.text ?? "")") }
+            var site = try backend.checked { () throws(ConfigurationError) in try Site(fields: fields) }
+            site.contents = contents
+            sites[workload, default: []].append(site)
+        } catch {
+            findings.append(
+                ComposeFinding(
+                    file: ingress.value.source.path, line: backend.line, key: ingress.title + ".rules",
+                    fate: .otherwise("this rule isn't served: \(error.error.what); \(error.error.fix)")))
+        }
+    }
+
+    private func target(_ backend: ComposeValue, in namespace: String) throws(FileNote) -> (
+        WorkloadName, UInt16
+    ) {
+        let name = backend["service"]?["name"]?.text ?? ""
+        guard
+            let route = routes.first(where: { $0.service.name == name && $0.service.namespace == namespace }),
+            let member = route.callees.first?.member
+        else {
+            throw backend.note(
+                "no Service \(name) of these files leads to a workload", fix: "name its file, too")
+        }
+        let wanted = backend["service"]?["port"]
+        let port = route.service.spec?["ports"]?.items.first { port in
+            wanted?["number"].map { $0.text == port["port"]?.text }
+                ?? (wanted?["name"]?.text == port["name"]?.text)
+        }
+        guard let number = port?["port"]?.text.flatMap({ UInt16($0) }) else {
+            throw backend.note("the Service \(name) doesn't have this port", fix: "name one of its ports")
+        }
+        return (member.name, member.own(ServicePort(number, .tcp)).port)
+    }
+
+    private func annotations(of ingress: ManifestObject) throws(FileNote) -> [(String, String)] {
+        var fields: [(String, String)] = []
+        for entry in ingress.value["metadata"]?["annotations"]?.entries ?? [] {
+            let text = entry.value.text ?? ""
+            let words = text.split { $0 == "," || $0.isWhitespace }.map(String.init)
+            let name = entry.key.split(separator: "/").last.map(String.init) ?? ""
+            if entry.key.hasPrefix(IngressSites.prefix) {
+                let key = String(entry.key.dropFirst(IngressSites.prefix.count))
+                fields += (["from", "allow"].contains(key) ? words : [text]).map { (key, $0) }
+            } else if IngressSites.networks.contains(name) {
+                fields += words.map { ("from", $0) }
+            } else if IngressSites.guards.contains(where: { name.firstRange(of: $0) != nil }) {
+                throw entry.value.note(
+                    "\(entry.key) may keep strangers out, and mesh doesn't follow it",
+                    fix:
+                        "remove it, and write mesh/site-password, mesh/site-login or mesh/site-from if need be"
+                )
+            }
+        }
+        return fields
+    }
+
+    /// Empty where the files have no such Secret, as when cert-manager would write it.
+    private func secret(_ name: String?, in namespace: String) throws(FileNote) -> [String: String] {
+        guard let object = name.flatMap({ objects.find(.secret, $0, in: namespace) }) else { return [:] }
+        var contents: [String: String] = [:]
+        for (key, bytes) in try ManifestData.read(object) where !bytes.isEmpty {
+            guard let field = ["tls.crt": "certificate", "tls.key": "key"][key] else { continue }
+            contents[field] = String(decoding: bytes, as: UTF8.self)
+        }
+        return contents
+    }
+}

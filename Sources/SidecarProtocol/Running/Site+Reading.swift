@@ -1,0 +1,197 @@
+// The keys of an entry of `site:`. Their values go into Caddy's config and lego's command, so each has a narrow alphabet.
+
+import Primitives
+
+extension Site {
+    private static let keys = [
+        "name", "path", "exact", "strip", "port", "keep-alive", "http", "https", "from", "password", "login",
+        "allow",
+        "authority", "email", "dns", "resolver", "certificate", "key", "trust",
+    ]
+    private static let lists = ["name", "from", "password", "allow"]
+
+    /// A mapping as the one text that the table of keys reads.
+    package static func text(of fields: [(key: String, text: String)]) -> String {
+        fields.map { "\0\($0.key)\0\($0.text)" }.joined()
+    }
+
+    /// `app.example.com`, `example.com/api`, `http://app.lan`, or the result of `text(of:)`.
+    package init(parsing text: String) throws(ConfigurationError) {
+        let parts = text.unicodeScalars.split(separator: "\0", omittingEmptySubsequences: false).map {
+            String($0)
+        }
+        guard parts.count > 1, parts.count % 2 == 1, parts[0].isEmpty else {
+            try self.init(fields: text.isEmpty ? [] : [("name", text)])
+            return
+        }
+        try self.init(fields: stride(from: 1, to: parts.count, by: 2).map { (parts[$0], parts[$0 + 1]) })
+    }
+
+    package init(fields: [(key: String, text: String)]) throws(ConfigurationError) {
+        self.init()
+        var seen: Set<String> = []
+        var places: Set<String> = []
+        for (given, text) in fields {
+            let key = given == "names" ? "name" : given
+            guard seen.insert(key).inserted || Site.lists.contains(key) else {
+                throw ConfigurationError("a site has several values for \(key)", fix: "keep one of them")
+            }
+            if key == "name" { places.insert(try addName(text)) } else { try read(key, text) }
+        }
+        guard places.count <= 1, places.isSubset(of: [""]) || !seen.contains("path") else {
+            throw ConfigurationError(
+                "the names of one site have different paths", fix: "write an entry for each path")
+        }
+        if let place = places.first, !place.isEmpty { path = place }
+        if let error = contradiction { throw error }
+    }
+
+    /// - Returns: the path behind the name.
+    private mutating func addName(_ text: String) throws(ConfigurationError) -> String {
+        var rest = text[...]
+        if rest.lowercased().hasPrefix("https://") {
+            rest = rest.dropFirst(8)
+        } else if rest.lowercased().hasPrefix("http://") {
+            (rest, authority) = (rest.dropFirst(7), "none")
+        }
+        let host = rest.prefix { $0 != "/" }
+        var name = host.lowercased()
+        if name.hasSuffix(".") { name.removeLast() }
+        let parts = name.split(separator: ":")
+        if parts.count == 2, UInt16(parts[1]) != nil {
+            throw ConfigurationError(
+                "the site \"\(text)\" has a port in its name",
+                fix:
+                    "write {name: \(parts[0]), port: \(parts[1])} for the program's port, or https: for the hosts'"
+            )
+        }
+        guard
+            name == "*" || NetworkLiteral.isHostName(name.hasPrefix("*.") ? String(name.dropFirst(2)) : name)
+        else {
+            throw ConfigurationError(
+                "\"\(text)\" is no name of a site",
+                fix: name.allSatisfy(\.isASCII)
+                    ? "write one such as app.example.com, and several as a list"
+                    : "write it in Punycode, xn--…")
+        }
+        names.append(name)
+        return try Site.path(String(rest.dropFirst(host.count)))
+    }
+
+    private static func path(_ text: String) throws(ConfigurationError) -> String {
+        let parts = text.split(separator: "/")
+        guard text.isEmpty || text.hasPrefix("/") && isPlain(text, "/-._~@:+,="), !parts.contains(".."),
+            !parts.contains(".")
+        else {
+            throw ConfigurationError(
+                "\"\(text)\" is no path of a site", fix: "write one such as /api, which includes all below it"
+            )
+        }
+        return parts.map { "/" + $0 }.joined()
+    }
+
+    private static func isPlain(_ text: some StringProtocol, _ others: String) -> Bool {
+        (1...2_048).contains(text.utf8.count)
+            && text.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || others.utf8.contains($0) }
+    }
+
+    private mutating func read(_ key: String, _ text: String) throws(ConfigurationError) {
+        func checked(_ isRight: Bool, _ fix: String) throws(ConfigurationError) -> String {
+            guard isRight else { throw ConfigurationError("a site's \(key) can't be \"\(text)\"", fix: fix) }
+            return text
+        }
+        let isMail = Site.isPlain(text, "@.-_+'") && text.split(separator: "@").count == 2
+        switch key {
+        case "path": path = try Site.path(text)
+        case "exact": isExact = try ConfigurationGrammar.flag(text, of: key)
+        case "strip": strips = try ConfigurationGrammar.flag(text, of: key)
+        case "keep-alive": keepsAlive = try ConfigurationGrammar.flag(text, of: key)
+        case "port": port = try ConfigurationGrammar.port(text)
+        case "http": httpPort = try ConfigurationGrammar.port(text)
+        case "https": httpsPort = try ConfigurationGrammar.port(text)
+        case "from": from.append(try IPNetwork(parsing: text))
+        case "password":
+            let parts = text.split(separator: ":", maxSplits: 1)
+            guard parts.count == 2, Site.isPlain(parts[0], "@.-_+"), parts[1].utf8.count <= 72 else {
+                throw ConfigurationError(
+                    "a site's password isn't USER:PASSWORD",
+                    fix: "write ann:secret, with 72 bytes at most behind the colon")
+            }
+            passwords.append(text)
+        case "login":
+            login = text.contains(":") ? text : text + ":4180"
+            _ = try checked(
+                loginCall(in: "default") != nil, "name the workload of oauth2-proxy, such as auth:4180")
+        case "allow": allowed.append(try checked(isMail, "write a mail address"))
+        case "email": email = try checked(isMail, "write a mail address")
+        case "authority":
+            authority = try checked(
+                ["own", "none"].contains(text)
+                    || text.hasPrefix("https://") && Site.isPlain(text, "/-._~:[]%"),
+                "write own, none, or the https:// address of an ACME directory")
+        case "dns":
+            // These two would run a program of the host, or wait for a terminal.
+            dns = try checked(
+                Site.isPlain(text, "-") && !["exec", "manual"].contains(text),
+                "name a provider that lego dnshelp lists, other than exec and manual")
+        case "resolver":
+            resolver = try checked(Site.isPlain(text, "-.:[]"), "write ADDRESS:PORT of a name server")
+        case "certificate", "key", "trust":
+            files[key] = try checked(!text.isEmpty && !text.contains("\n"), "write the path of a PEM file")
+        default: variables[try Site.variable(key)] = text
+        }
+    }
+
+    /// lego runs outside the mesh, so a variable must not lead it to files or programs of the host.
+    private static func variable(_ key: String) throws(ConfigurationError) -> String {
+        guard isPlain(key, "_"), key == key.uppercased(), key.contains("_") else {
+            throw ConfigurationError("a site has no key \(key)", fix: "use \(keys.joined(separator: ", "))")
+        }
+        let isLocal =
+            ["LD_", "GLIBC_", "MALLOC_", "SSL_", "XDG_", "OS_CLOUD", "GOOGLE_"].contains(where: key.hasPrefix)
+            || ["_FILE", "_PATH", "_DIR", "_LOCATION", "_CERTIFICATES", "_CONFIG"].contains(
+                where: key.hasSuffix)
+        guard !isLocal else {
+            throw ConfigurationError("\(key) would name files of the hosts", fix: "give the value itself")
+        }
+        return key
+    }
+
+    private var contradiction: ConfigurationError? {
+        let isPlainHTTP = authority == "none"
+        if names.isEmpty {
+            return ConfigurationError("a site has no name", fix: "write {name: app.example.com}")
+        }
+        if (files["certificate"] == nil) != (files["key"] == nil) {
+            return ConfigurationError("a site has only one of certificate and key", fix: "name both files")
+        }
+        if files["certificate"] != nil, !authority.isEmpty || !dns.isEmpty {
+            return ConfigurationError(
+                "a site with its own certificate needs no authority or dns", fix: "keep one of them")
+        }
+        if httpPort == httpsPort {
+            return ConfigurationError("http and https are one port", fix: "change one of them")
+        }
+        if login.isEmpty, !allowed.isEmpty {
+            return ConfigurationError("allow needs a login", fix: "add login: WORKLOAD")
+        }
+        if !login.isEmpty, !passwords.isEmpty {
+            return ConfigurationError("a site has both a password and a login", fix: "keep one of them")
+        }
+        if dns.isEmpty, let key = variables.keys.min() ?? (resolver.isEmpty ? nil : "resolver") {
+            return ConfigurationError(
+                "\(key) is for a DNS provider, and the site has none", fix: "add dns: PROVIDER")
+        }
+        if names.contains("*"), !isPlainHTTP {
+            return ConfigurationError(
+                "no certificate is valid for every name", fix: "write http://*, or a name")
+        }
+        for name in names where name.hasPrefix("*.") && dns.isEmpty {
+            guard case .acme = issuer(of: name) else { continue }
+            return ConfigurationError(
+                "an authority gives a certificate for \(name) only by DNS",
+                fix: "add dns: PROVIDER (docs/SITES.md)")
+        }
+        return nil
+    }
+}

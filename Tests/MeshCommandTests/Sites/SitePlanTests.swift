@@ -1,0 +1,123 @@
+import Applications
+import Primitives
+import SidecarProtocol
+import Testing
+
+@testable import MeshCommand
+
+@Suite struct SitePlanTests {
+    private func compiled(_ value: String) throws -> WorkloadConfiguration {
+        try ConfigurationCompiler.compile(
+            Array("mesh: 1\nworkload: web\nsite: \(value)\n".utf8), file: "web.yaml"
+        ).configuration
+    }
+
+    private func route(_ workload: String, _ value: String) throws -> SitePlan.Route {
+        SitePlan.Route(
+            workload: try WorkloadName(argument: workload), scope: .domain,
+            site: try #require(try compiled(value).place.sites.first))
+    }
+
+    @Test("a site is read as people write it, and printed as a file that says the same")
+    func reading() throws {
+        let plain = try compiled("app.example.com/api")
+        for text in [
+            "HTTPS://App.Example.com./api/", "[app.example.com/api]", "{name: app.example.com, path: /api/}",
+        ] {
+            #expect(try compiled(text) == plain, "\(text)")
+        }
+        let whole = try compiled(
+            "[{names: ['*.a.org', a.org], dns: ovh, OVH_ENDPOINT: eu, from: [10.0.0.0/8, 10.79.0.1], password: 'a:b c'}, 'http://*']"
+        )
+        #expect(
+            try ConfigurationCompiler.compile(Array(YAMLText.file(whole).utf8), file: "").configuration
+                == whole)
+        #expect(try WorkloadConfiguration(canonical: whole.encoded()) == whole)
+    }
+
+    @Test(
+        "a site that would be open by mistake, or reach files of the hosts, is refused",
+        arguments: [
+            ("a.org:8080", "port: 8080"), ("{name: a.org, from: []}", "from"),
+            ("{name: a.org, pasword: 'a:b'}", "no key pasword"),
+            ("{name: a.org, allow: a@b.org}", "needs a login"), ("'*.a.org'", "only by DNS"),
+            ("'a.org/{env.X}'", "no path"),
+            ("{name: a.org, dns: exec}", "other than exec"),
+            ("{name: a.org, dns: ovh, LD_PRELOAD: /x}", "files of the hosts"),
+            ("{name: a.org, dns: ovh, OVH_KEY_FILE: /x}", "files of the hosts"), ("bücher.de", "Punycode"),
+        ])
+    func refused(_ text: String, _ reason: String) throws {
+        let failure = #expect(throws: ConfigurationFailure.self) { try compiled(text) }
+        #expect(failure.map { "\($0)".contains(reason) } == true, "\(String(describing: failure))")
+    }
+
+    @Test("compose has the same key, and offers it for Traefik's labels and VIRTUAL_HOST, which open nothing")
+    func compose() throws {
+        let plan = try ComposeFiles.plan(
+            """
+            services:
+              web: {image: a, expose: [3000], x-mesh: {site: {name: [a.org, b.org], from: 10.0.0.0/8}}}
+              old: {image: a, environment: ["VIRTUAL_HOST=c.org,d.org", VIRTUAL_PORT=81]}
+              api: {image: a, labels: {traefik.http.routers.a.rule: "Host(`e.org`) && PathPrefix(`/api`)"}}
+            """)
+        #expect(
+            plan.configuration("web")?.place.sites
+                == (try compiled("{name: [a.org, b.org], port: 3000, from: 10.0.0.0/8}").place.sites))
+        #expect(plan.configuration("old")?.place.sites == [] && plan.configuration("api")?.place.sites == [])
+        #expect(
+            plan.offers.map(\.error.fix) == [
+                "add x-mesh: {site: {name: [c.org, d.org], port: 81}}",
+                "add x-mesh: {site: {name: e.org, port: 80, path: /api}}",
+            ])
+    }
+
+    @Test(
+        "the first workload keeps a name, longer paths come first, and a wildcard's certificate serves the names below it"
+    )
+    func plan() throws {
+        let plan = SitePlan([
+            try route("a", "{name: '*.a.org', dns: ovh}"), try route("b", "x.a.org"),
+            try route("c", "x.a.org/api"),
+            try route("d", "{name: [x.a.org, y.org]}"), try route("e", "{name: y.org/e, authority: own}"),
+            try route("f", "{name: z.org, http: 443, https: 80}"), try route("g", "nas"),
+        ])
+        #expect(plan.conflicts.map(\.workload.name) == ["d", "e", "f"])
+        #expect(CaddyConfiguration.ordered(plan.routes).map(\.0.workload.name) == ["c", "b", "d", "g", "a"])
+        #expect(plan.acmeNames == ["*.a.org", "y.org"] && plan.ownAuthorityNames == ["nas"])
+    }
+
+    @Test("sites lead to 256 ports, and not to one more")
+    func limit() throws {
+        var routes = [SitePlan.Route](
+            repeating: try route("a", "a.org"), count: Limits.configurationListMaximum + 1)
+        for index in routes.indices {
+            (routes[index].site.port, routes[index].site.path) = (UInt16(index + 1), "/\(index)")
+        }
+        #expect(SitePlan(routes.dropLast()).conflicts.isEmpty && SitePlan(routes).conflicts.count == 1)
+    }
+
+    @Test("a certificate's validity and names are read")
+    func certificate() throws {
+        let facts = try #require(CertificateFacts(pem: SiteMutationTests.certificate))
+        #expect(
+            [facts.begin, facts.end].map(WallClock.rfc3339) == [
+                "2026-12-26T03:14:52Z", "2054-05-13T03:14:52Z",
+            ])
+        #expect(
+            ["a.example.com", "x.example.org", "x.y.example.org"].map(facts.covers) == [true, true, false])
+    }
+
+    @Test(
+        "an authority's refusal is told by its type",
+        arguments: [
+            ("rateLimited", "limit is reached"), ("unauthorized", "leads to another server"),
+            ("dns", "no address"),
+        ])
+    func refusal(_ type: String, _ words: String) throws {
+        let order = try #require(CertificateOrder("a.org", in: SitePlan([try route("a", "a.org")])))
+        let what = order.complaint(
+            "[INFO] …\n[a.org] acme: error: 429 :: urn:ietf:params:acme:error:\(type) :: the detail\n"
+        ).what
+        #expect(what.contains(words) && what.hasSuffix("(the detail)"))
+    }
+}
