@@ -159,5 +159,5 @@ extension MeshPaths {
 
 extension VolumePeer {
     /// Whether it may have the keys that are valid for every name.
-    var mayRunEverything: Bool { runs.contains(IdentityPattern(namespace: .any, name: .any)) }
+    var mayRunEverything: Bool { runs.contains(.everything) }
 }

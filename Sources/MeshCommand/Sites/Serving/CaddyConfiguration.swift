@@ -4,31 +4,37 @@ import Primitives
 import SidecarProtocol
 
 struct CaddyConfiguration {
-    let plan: SitePlan
-    /// As PEM. Those of the sites' own files are added.
-    let certificates: [(certificate: String, key: String)]
-    /// Of the domain's ACME account.
-    let thumbprint: String?
-
     /// The admin socket, in the folder in which Caddy begins.
     static let socket = "admin.sock"
 
-    /// The port inside the workload to which a host's UDP port leads. HTTP/3 has servers of its own, since Caddy 2.6 answers a
-    /// datagram from the right address only if it listens at that address alone.
-    static func datagramPort(for port: UInt16, in plan: SitePlan) -> UInt16 {
-        61_443 + UInt16(plan.securePorts.firstIndex(of: port) ?? 0)
-    }
+    private let plan: SitePlan
+    private let thumbprint: String?
+    private let pairs: [JSON]
+    private let digest: UInt64
 
-    /// All certificates with their keys.
-    var pairs: [JSON] {
-        var (pairs, seen) = (certificates, Set<String>())
+    /// - Parameters:
+    ///   - certificates: those of the sites' own files are added.
+    ///   - thumbprint: of the domain's ACME account.
+    init(plan: SitePlan, certificates: [SiteRecord], thumbprint: String?) {
+        (self.plan, self.thumbprint) = (plan, thumbprint)
+        var (all, seen) = (certificates.map { ($0.certificate, $0.key) }, Set<String>())
         for site in plan.routes.map(\.site) {
             guard let certificate = site.contents["certificate"], let key = site.contents["key"],
                 seen.insert(certificate).inserted
             else { continue }
-            pairs.append((certificate, key))
+            all.append((certificate, key))
         }
-        return pairs.map { .object(["certificate": .text($0.certificate), "key": .text($0.key)]) }
+        pairs = all.map { .object(["certificate": .text($0), "key": .text($1)]) }
+        digest = CBOR.array(all.map { .text($0.0) }).shortHash
+    }
+
+    /// The port inside the workload to which a host's UDP port leads.
+    ///
+    /// HTTP/3 has servers of its own for the sake of Caddy 2.6. That answers a datagram from the right address only if it
+    /// listens at this address alone. It keeps the certificates with which a listener began, and a listener that is closed and
+    /// opened again sometimes stays deaf. So the port changes with the certificates.
+    func datagramPort(for port: UInt16) -> UInt16 {
+        61_000 + UInt16((digest &+ UInt64(plan.securePorts.firstIndex(of: port) ?? 0)) % 4_500)
     }
 
     /// - Parameter datagrams: the addresses at which HTTP/3 is served, for each port of the host.
@@ -104,7 +110,7 @@ struct CaddyConfiguration {
         let header = JSON.object(["set": .object(["Alt-Svc": .texts(["h3=\":\(port)\"; ma=86400"])])])
         let offer = JSON.route(
             .object(["not": .list([limited])]), [.handler("headers", ["response": header])])
-        let inner = CaddyConfiguration.datagramPort(for: port, in: plan)
+        let inner = datagramPort(for: port)
         let quic = secure(first: [.route(limited, [.response(421)])], ["h1", "h3"])
         // Of several addresses of one server, Caddy 2.6 closes only the last at a reload.
         return [("https-\(port)", secure(first: [offer], ["h1", "h2"]))]

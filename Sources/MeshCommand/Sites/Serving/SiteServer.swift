@@ -45,10 +45,10 @@ struct SiteServer {
         guard let caddy = SiteTool.caddy.path else { return }
         do {
             let configuration = configuration(plan, store)
-            let wish = spec(plan, ports, caddy)
+            let wish = spec(plan, ports, caddy, configuration)
             let needsStart =
                 standing.map {
-                    $0.environment != wish.environment || $0.typed?.publish != wish.typed?.publish
+                    $0.environment != wish.environment || $0.typed?.publish.map(\.port) != ports
                 } ?? true
             // A launch that has failed may have failed for the file, and so gets the present config.
             if needsStart || row?.state != .running && loaded?.process != 0 {
@@ -121,7 +121,9 @@ struct SiteServer {
         return (entry.pw_uid, entry.pw_gid, setpriv)
     }
 
-    private func spec(_ plan: SitePlan, _ ports: [ServicePort], _ caddy: String) -> Wish {
+    private func spec(
+        _ plan: SitePlan, _ ports: [ServicePort], _ caddy: String, _ caddyConfiguration: CaddyConfiguration
+    ) -> Wish {
         var configuration = WorkloadConfiguration(workload: .sites)
         configuration.command = [caddy, "run", "--config", "caddy.json"]
         // The user caddy can't pass the folders above it, so it begins there.
@@ -130,7 +132,7 @@ struct SiteServer {
             Publication(
                 port: $0,
                 target: $0.protocol == .tcp
-                    ? $0.port : CaddyConfiguration.datagramPort(for: $0.port, in: plan))
+                    ? $0.port : caddyConfiguration.datagramPort(for: $0.port))
         }
         configuration.calls = Set(plan.routes.flatMap { [$0.call, $0.login].compactMap { $0 } }).sorted {
             $0.spelling < $1.spelling
@@ -169,7 +171,7 @@ struct SiteServer {
             }
         }
         let configuration = CaddyConfiguration(
-            plan: plan, certificates: records.map { ($0.certificate, $0.key) },
+            plan: plan, certificates: records,
             thumbprint: store[.account]?.source)
         (made, loaded) = ((configuration, source, until), nil)
         return configuration
@@ -202,28 +204,20 @@ struct SiteServer {
         let socket = "/proc/self/fd/\(place.descriptor)/\(CaddyConfiguration.socket)"
         guard let instance = Instance.folder(ofLauncher: process, in: paths),
             case .success(let status) = AdminClient.ask(
-                instance + "/" + MeshPaths.adminSocketName, .get("/status")),
-            case .success(let held) = AdminClient.ask(socket, .get("/config/apps/tls/certificates/load_pem"))
+                instance + "/" + MeshPaths.adminSocketName, .get("/status"))
         else { return false }
         let addresses = ["127.0.0.1"] + (status.json?["datapath"].text == "veth" ? ["\(DoorAddress.v4)"] : [])
         let datagrams = Dictionary(ports.filter { $0.protocol == .udp }.map { ($0.port, addresses) }) { $1 }
-        // Caddy 2.6 keeps the certificates with which a listener of HTTP/3 began, so that is closed first.
-        for step in (held.json?.list == configuration.pairs ? [] : [[:]]) + [datagrams] {
-            let request = AdminQuestion.post(
-                "/load", Array(configuration.json(datagrams: step).description.utf8))
-            guard case .success(let answer) = AdminClient.ask([(socket, request)], patience: 30_000)[0] else {
-                return false
-            }
-            guard !answer.isOK else { continue }
-            let reason = (answer.json?["error"].text ?? answer.text).prefix(400)
-            loaded = (
-                process, ports,
-                Complaint("Caddy refuses its config: \(reason)", fix: "correct the last change of a site")
-            )
-            return true
+        let request = AdminQuestion.post(
+            "/load", Array(configuration.json(datagrams: datagrams).description.utf8))
+        guard case .success(let answer) = AdminClient.ask([(socket, request)], patience: 30_000)[0] else {
+            return false
         }
-        try write(configuration)
-        loaded = (process, ports, nil)
+        if answer.isOK { try write(configuration) }
+        let reason = (answer.json?["error"].text ?? answer.text).prefix(400)
+        let refusal = Complaint(
+            "Caddy refuses its config: \(reason)", fix: "correct the last change of a site")
+        loaded = (process, ports, answer.isOK ? nil : refusal)
         return true
     }
 }
