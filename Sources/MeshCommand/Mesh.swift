@@ -20,6 +20,7 @@ package enum MeshProcess {
         if CommandLine.arguments.dropFirst().first == DeviceEdits.verb {
             DeviceCatalog.run(Array(CommandLine.arguments.dropFirst(2)))
         }
+        TreeLinks.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         VolumeProcesses.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         do {
             if let complaint = WrongVerb.complaint(CommandLine.arguments.dropFirst()) { throw complaint }

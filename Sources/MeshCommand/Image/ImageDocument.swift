@@ -7,6 +7,7 @@ import SidecarProtocol
 struct ImageDocument {
     let digest: String
     let bytes: UInt64
+    let hasZstdLayers: Bool
     private let configuration: JSON
 
     /// Reads the image that a layout has by the tag `image`.
@@ -22,6 +23,7 @@ struct ImageDocument {
         self.digest = digest
         configuration = try ImageDocument.json(ImageDocument.blob(config, in: layout))
         bytes = manifest["layers"].list.reduce(0) { $0 + UInt64(max(0, $1["size"].integer ?? 0)) }
+        hasZstdLayers = manifest["layers"].list.contains { $0["mediaType"].text?.hasSuffix("zstd") == true }
     }
 
     /// All blobs that an image of a layout needs.
@@ -49,6 +51,8 @@ struct ImageDocument {
 
     // MARK: What it says
 
+    /// By the digests of their content, which are the same in every compression.
+    var layers: Set<String> { Set(configuration["rootfs"]["diff_ids"].list.compactMap(\.text)) }
     var architecture: String { configuration["architecture"].text ?? "" }
     var system: String { configuration["os"].text ?? "linux" }
 

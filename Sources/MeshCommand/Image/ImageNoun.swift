@@ -4,7 +4,10 @@ import SidecarProtocol
 struct ImageNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "image", abstract: "Bring the images whose programs mesh-launch --image runs.",
-        subcommands: [ImagePull.self, ImageUpdate.self, ImageImport.self, ImageList.self, ImageRemove.self])
+        subcommands: [
+            ImagePull.self, ImageUpdate.self, ImageImport.self, ImageList.self, ImageRemove.self,
+            ImagePrune.self,
+        ])
 }
 
 extension StoredImage {

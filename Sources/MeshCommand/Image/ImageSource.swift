@@ -34,7 +34,7 @@ struct ImageSource {
     // MARK: Copying
 
     /// Copies it into an OCI layout, by the tag `image`.
-    func copy(into layout: String) throws(Complaint) {
+    func copy(into layout: String, options: [String] = []) throws(Complaint) {
         if let domain { return try domain.copy(title, into: layout) }
         let isShown = isatty(STDERR_FILENO) == 1
         if isShown { StandardError.write("\(title)\n") }
@@ -44,7 +44,9 @@ struct ImageSource {
         let isHidden = ImageSource.hideLogins()
         defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
         let run = try ToolRun.run(
-            ["skopeo"] + policy + ["copy", "--retry-times", "2"] + access + [place, "oci:\(layout):image"],
+            ["skopeo"] + policy + ["copy", "--retry-times", "2"] + options + access + [
+                place, "oci:\(layout):image",
+            ],
             isShown: isShown
         ) {
             let now = ImageSource.progress(in: layout)

@@ -4,7 +4,8 @@
 //
 //   skopeo copies into a layout of its own below `coming`, whose blobs are everybody's: what is there already isn't
 //   sent again, also after a copy that broke off. umoci unpacks it beside that. Both are renamed to their places once
-//   they are whole, and only then is the name there. So nothing that is half done is ever found.
+//   they are whole, and only then is the name there. So nothing that is half done is ever found. Before that, files of layers
+//   that other images have, too, become links to theirs (`TreeLinks`).
 //
 //   An image whose name goes to another one stays pinned by its digest, for as long as an order or its predecessor names it.
 //
@@ -56,7 +57,11 @@ struct ImageStore {
         defer { close(lock) }
         let layout = "\(paths.comingImagesFolder)/\(getpid())-\(monotonicMilliseconds())"
         let (tree, loginFile) = (layout + ".tree", layout + ".login")
-        defer { _ = try? InsideRun.run(["rm", "-rf", "--", layout, tree, loginFile]) }
+        defer {
+            _ = try? InsideRun.run([
+                "rm", "-rf", "--", layout, tree, loginFile, layout + ".gzip", tree + ".link",
+            ])
+        }
         try PrivateFolder.make(layout, in: paths)
         guard symlink("../../blobs", layout + "/blobs") == 0 else { throw ImageTrouble.unwritable(layout) }
         var source = source
@@ -75,7 +80,7 @@ struct ImageStore {
         var stored = document.stored(as: name, original: source.originalConfiguration())
         stored.arrived = UInt64(WallClock.now()) * 1_000
         stored.hasOneOwner = try identities() == 1
-        try unpack(layout, stored, by: tree)
+        try unpack(layout, document, stored, by: tree)
         try keep(layout, at: "\(paths.imageLayoutsFolder)/\(stored.hash)")
         if takesName {
             try give(name, to: stored)
@@ -107,7 +112,9 @@ struct ImageStore {
         Int(String(decoding: try InsideRun.run([]).output, as: UTF8.self).filter(\.isNumber)) ?? 1
     }
 
-    private func unpack(_ layout: String, _ image: StoredImage, by draft: String) throws(Complaint) {
+    private func unpack(_ original: String, _ document: ImageDocument, _ image: StoredImage, by draft: String)
+        throws(Complaint)
+    {
         let place = paths.imageTree(image)
         guard FileStatus(place) == nil else { return }
         if image.hasOneOwner {
@@ -117,11 +124,26 @@ struct ImageStore {
                     + "usermod --add-subuids 100000-165535 --add-subgids 100000-165535 USER, and pull it again\n"
             )
         }
+        var layout = original
+        // Debian 12's umoci reads no zstd. The image keeps its own blobs, and with them its digest.
+        if document.hasZstdLayers {
+            layout += ".gzip"
+            try ImageSource(place: "oci:\(original):image", title: image.title).copy(
+                into: layout, options: ["--dest-compress-format", "gzip", "--dest-compress-level", "1"])
+        }
         // The last step is taken inside, too: the image's own folder may be one that its owner can't write to.
-        let script = "umoci raw unpack $4 --image \"$1:image\" \"$2\" >&2 && exec mv -T -- \"$2\" \"$3\""
-        // Root's devices are as the image has them. Nobody can open them in a workload.
+        let script = """
+            umoci raw unpack $4 --image "$1:image" "$2" >&2 || exit
+            draft=$2 place=$3 mesh=$5; shift 5
+            for other; do "$mesh" \(TreeLinks.verb) "$draft" "$other"; done
+            exec mv -T -- "$draft" "$place"
+            """
+        let mesh = ProgramSearch.own("mesh") ?? "mesh"
         let run = try InsideRun.unpack(
-            script, [layout, draft, place, image.hasOneOwner ? "--rootless" : ""], into: paths.imagesFolder,
+            script,
+            [layout, draft, place, image.hasOneOwner ? "--rootless" : "", mesh]
+                + trees(sharing: document, image),
+            into: paths.imagesFolder,
             makesDevices: true)
         guard !run.hasSucceeded, FileStatus(place) == nil else { return }
         if run.complaints.contains("umoci: not found") {
@@ -134,6 +156,25 @@ struct ImageStore {
         throw Complaint(
             "\(image.title) can't be unpacked: \(ImageTrouble.lastWords(run.complaints))",
             fix: "pull it again, or look whether other images can be")
+    }
+
+    /// A few trees that together have all those layers of an image that are here already.
+    private func trees(sharing document: ImageDocument, _ image: StoredImage) -> [String] {
+        let others = (images() + images(in: paths.pinnedImagesFolder)).filter {
+            $0.hasOneOwner == image.hasOneOwner && FileStatus(paths.imageTree($0)) != nil
+        }.map { other in
+            (other, (try? ImageDocument(in: "\(paths.imageLayoutsFolder)/\(other.hash)"))?.layers ?? [])
+        }
+        var (open, trees) = (document.layers, [String]())
+        while let (best, layers) = others.max(by: {
+            open.intersection($0.1).count < open.intersection($1.1).count
+        }),
+            !open.isDisjoint(with: layers)
+        {
+            trees.append(paths.imageTree(best))
+            open.subtract(layers)
+        }
+        return trees
     }
 
     private func keep(_ layout: String, at place: String) throws(Complaint) {
@@ -170,7 +211,7 @@ struct ImageStore {
         unlink(originLink(name))
     }
 
-    private func isRunning(_ image: StoredImage) -> Bool {
+    func isRunning(_ image: StoredImage) -> Bool {
         let tree = open(paths.imageTree(image), O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if tree >= 0 { close(tree) } }
         return tree >= 0 && flock(tree, LOCK_EX | LOCK_NB) < 0

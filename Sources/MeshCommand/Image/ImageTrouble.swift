@@ -61,7 +61,7 @@ enum ImageTrouble {
     static func full(_ title: String) -> Complaint {
         Complaint(
             "the disk is full, and \(title) isn't whole",
-            fix: "make room: mesh image list shows what images take, mesh image remove NAME gives it back")
+            fix: "make room: mesh image prune removes unused images, and mesh image remove NAME others")
     }
 
     /// By errno.

@@ -25,13 +25,16 @@ enum StoredOrders {
     }
 
     /// The images of all standing orders, of their predecessors, and of this host's instances.
-    static func images(in paths: MeshPaths) -> [ImageDigests] {
-        specs(in: paths).keys.flatMap { name -> [ImageDigests] in
+    static func images(in paths: MeshPaths) -> [ImageDigests] { versions(in: paths).map(\.images) }
+
+    /// The specs of the same.
+    static func versions(in paths: MeshPaths) -> [Wish] {
+        specs(in: paths).keys.flatMap { name -> [Wish] in
             let key = PlacementOrder.key(of: name)
             let specs = OrderScope.allCases.flatMap { scope in
                 [key, PlacementOrder.formerPrefix + key].map { order($0, scope, in: paths)?.wish }
             }
-            return (specs + [Wish.kept(name, in: paths)]).compactMap { $0?.images }
+            return (specs + [Wish.kept(name, in: paths)]).compactMap { $0 }
         }
     }
 

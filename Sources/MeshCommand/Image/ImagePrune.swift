@@ -1,0 +1,34 @@
+import ArgumentParser
+import SidecarProtocol
+
+struct ImagePrune: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "prune", abstract: "Remove the images that no workload needs.",
+        discussion: """
+            These stay: images that run, those of workloads that mesh apply keeps, stopped ones too, and those of the version \
+            before, for mesh rollback. Exit codes: 0 done; 1 one can't be removed.
+            """)
+
+    @Flag(help: "Say which would be removed, and remove none.") var dryRun = false
+    @OptionGroup var options: ReportOptions
+
+    func answer() throws -> Answer {
+        let paths = options.place.paths
+        let store = ImageStore(paths: paths)
+        let needed = Set(
+            StoredOrders.versions(in: paths).flatMap { $0.readConfiguration()?.images ?? [] }.compactMap {
+                (try? ImageName(parsing: $0.name))?.full
+            })
+        let unused = store.images().filter { !needed.contains($0.name) && !store.isRunning($0) }
+        var outcomes = ImageOutcomes()
+        for image in unused {
+            do throws(Complaint) {
+                if !dryRun { try store.remove(image) }
+                outcomes.add(image, dryRun ? "would be removed" : "is removed")
+            } catch { outcomes.fail(image.name, error) }
+        }
+        if !dryRun { try store.clean() }
+        guard unused.isEmpty, !options.json else { return outcomes.answer(json: options.json) }
+        return Answer(text: "No image is unused.\n")
+    }
+}
