@@ -21,15 +21,16 @@ package enum NameFiles {
     ///   - file: the host's own hosts, whose names for the loopback stay.
     ///   - hasState: then `state.mesh` is known without a question.
     ///   - known: other names, of which those for addresses are written down.
+    ///   - callsOwnInstances: then the sidecar answers for the workload's own name.
     package static func hosts(
         _ workload: WorkloadName, own: UInt32, host: String, file: [UInt8], hasState: Bool,
-        known: [KnownName] = []
+        known: [KnownName] = [], callsOwnInstances: Bool = false
     ) -> String {
         let address = "\(IPAddress(v4: own))"
-        var written = [
-            "127.0.0.1 localhost", "::1 localhost ip6-localhost ip6-loopback",
-            "\(address) \(workload.name).mesh \(workload.name).\(workload.namespace).mesh",
-        ]
+        var written = ["127.0.0.1 localhost", "::1 localhost ip6-localhost ip6-loopback"]
+        if !callsOwnInstances {
+            written.append("\(address) \(workload.name).mesh \(workload.name).\(workload.namespace).mesh")
+        }
         if hasState { written.append("\(MeshRange(containing: own).state.address) state.mesh") }
         for name in known {
             if case .address(let address) = name.target { written.append("\(address) \(name.name)") }

@@ -51,7 +51,8 @@ struct InstanceFolder {
             plan.configuration.workload, own: plan.ownAddress.v4,
             host: plan.image?.hostName ?? InstanceFolder.hostName(),
             file: plan.image == nil ? SmallFile.read("/etc/hosts") ?? [] : [],
-            hasState: plan.configuration.hasState, known: plan.configuration.names)
+            hasState: plan.configuration.hasState, known: plan.configuration.names,
+            callsOwnInstances: plan.configuration.callsOwnInstances)
         try SmallFile.make(path + "/hosts", Array(hosts.utf8), mode: 0o644)
         for memory in plan.sharedMemory {
             try checked(mkdir(memory.path, 0o700), "can't make the folder \(memory.path)")

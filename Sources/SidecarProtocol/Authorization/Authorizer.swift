@@ -175,7 +175,7 @@ extension Authorizer {
         where accept.from.matches(caller) && (accept.ports.isEmpty || accept.ports.contains(port.port)) {
             return .allow("accepts[\(index)] \(accept.from)")
         }
-        return .deny("no rule in accepts")
+        return caller == configuration.workload ? .allow("its own identity") : .deny("no rule in accepts")
     }
 
     /// What the policy takes away of what a configuration allows.

@@ -9,6 +9,7 @@
 //   table is kept on disk, so that a replaced sidecar goes on with it.
 //
 //   The instances of one version (`web.v--2.mesh`) have an address of their own, found in the same way.
+//   So have other instances of one's own workload, since the own address never leaves the program's network.
 //
 //   On the veth datapath each also has an IPv6 address: 40 bits of the domain's id make a unique local
 //   /48 (RFC 4193), the same 16 bits of offset end it, and the upper /49 is the local half.
@@ -22,11 +23,16 @@ package struct VirtualAddresses: Sendable {
     /// From the lower /16 to the upper one.
     static let localOffset: UInt32 = 0x0001_0000
 
+    /// The row of other instances of one's own workload.
+    private static let siblings = try! WorkloadName(namespace: "mesh", name: "own-instances")
+
     package let domain: TrustDomainID
     package private(set) var range = MeshRange.original
     /// Addresses of this range stand for their twins in `range`.
     var alias: MeshRange?
     private var first: UInt32 { range.first + VirtualAddresses.firstOffset }
+    /// Nil in a table that was read from the disk, until its sidecar takes it over.
+    var own: WorkloadName?
     private var addressOf: [WorkloadName: UInt32] = [:]
     private var workloadAt: [UInt32: WorkloadName] = [:]
     private var addressOfVersion: [VersionName: UInt32] = [:]
@@ -41,6 +47,7 @@ package struct VirtualAddresses: Sendable {
     package init(domain: TrustDomainID, own: WorkloadName, range: MeshRange = .original) {
         self.domain = domain
         self.range = range
+        self.own = own
         _ = assign(own)
     }
 
@@ -62,6 +69,11 @@ package struct VirtualAddresses: Sendable {
         addressOf[workload] = address
         workloadAt[address] = workload
         return (address, true)
+    }
+
+    /// The same for the other end of a flow, which is never at one's own address.
+    mutating func assign(peer: WorkloadName) -> (address: UInt32, isNew: Bool)? {
+        assign(peer == own ? VirtualAddresses.siblings : peer)
     }
 
     /// The address of those instances of `workload` that have this version.
@@ -101,7 +113,8 @@ package struct VirtualAddresses: Sendable {
 
     /// Whose address, or local half, `address` is.
     package func workload(at address: UInt32) -> WorkloadName? {
-        workloadAt[address] ?? workloadAt[address &- VirtualAddresses.localOffset]
+        let found = workloadAt[address] ?? workloadAt[address &- VirtualAddresses.localOffset]
+        return found == VirtualAddresses.siblings ? own ?? found : found
     }
 
     package static func localHalf(of address: UInt32) -> UInt32 { address + localOffset }

@@ -112,7 +112,7 @@ extension SidecarCore {
         }
         let decision = decide(.inbound, peer.workload, open.port, on: link)
         guard let permit = authorizer.permit(for: decision), let own = ownAddress,
-            let (address, isNew) = addresses?.assign(peer.workload)
+            let (address, isNew) = addresses?.assign(peer: peer.workload)
         else { return deny(stream, open, decision, on: link) }
         if isNew { persistAddresses() }
         if callers[peer.workload] == nil { callers[peer.workload] = address }

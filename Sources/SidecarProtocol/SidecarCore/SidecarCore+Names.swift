@@ -111,7 +111,6 @@ extension SidecarCore {
     private mutating func asked(
         _ query: QueryID, _ question: NameQuestion, about name: WorkloadName, _ version: VersionPrefix? = nil
     ) {
-        let isOwn = name == configuration.workload
         guard isKnown(name) else {
             refused(name, question)
             return effects.append(.answer(query, .nameError))
@@ -120,7 +119,7 @@ extension SidecarCore {
             return effects.append(.answer(query, .noData))
         }
         let held = HeldQuery(name: name, version: version, wantsV6: question.kind == .aaaa)
-        guard let callee = callees[name], !isOwn, !callee.isSettled || isStarting(name) else {
+        guard let callee = callees[name], !callee.isSettled || isStarting(name) else {
             return answer(query, held)
         }
         guard callee.queries.count < Limits.heldQueriesMaximum else {
@@ -138,8 +137,9 @@ extension SidecarCore {
 
     private mutating func answer(_ query: QueryID, _ held: HeldQuery) {
         if let version = held.version { return answer(query, held, version) }
-        let caller = callees[held.name] == nil ? callers[held.name] : nil
-        guard let addresses, let address = caller ?? addresses.address(of: held.name) else {
+        let peer =
+            callees[held.name]?.address ?? (held.name == configuration.workload ? nil : callers[held.name])
+        guard let addresses, let address = peer ?? addresses.address(of: held.name) else {
             return effects.append(.answer(query, .serverFailure))
         }
         let answer =
@@ -246,7 +246,7 @@ extension SidecarCore {
         guard addresses != nil else { return }
         var hasNew = false
         for (name, interest) in configuration.interests where callees[name] == nil {
-            guard let (address, isNew) = addresses?.assign(name) else { continue }
+            guard let (address, isNew) = addresses?.assign(peer: name) else { continue }
             hasNew = hasNew || isNew
             callees[name] = Callee(interest: interest, address: address)
         }
@@ -266,10 +266,15 @@ extension SidecarCore {
 }
 
 extension WorkloadConfiguration {
+    /// Whether its own name leads to other instances, as for `mesh run`. A server's own name leads to itself.
+    package var callsOwnInstances: Bool {
+        accepts.isEmpty && serves.isEmpty && calls.contains { $0.target == workload }
+    }
+
     /// `calls`, gathered by callee; a call without a port covers those with one.
     var interests: [WorkloadName: CallInterest] {
         var interests: [WorkloadName: CallInterest] = [:]
-        for call in calls where call.target != workload {
+        for call in calls where call.target != workload || callsOwnInstances {
             switch (interests[call.target], call.port) {
             case (.anyPort?, _): break
             case (_, nil): interests[call.target] = .anyPort

@@ -35,9 +35,10 @@ extension SidecarCore {
     }
 
     private mutating func takeAddresses(in domain: TrustDomainID) {
-        if let restoredAddresses, restoredAddresses.domain == domain, restoredAddresses.range == ranges.own,
+        if var restoredAddresses, restoredAddresses.domain == domain, restoredAddresses.range == ranges.own,
             restoredAddresses.address(of: configuration.workload) != nil
         {
+            restoredAddresses.own = configuration.workload
             addresses = restoredAddresses
         } else {
             addresses = VirtualAddresses(domain: domain, own: configuration.workload, range: ranges.own)
