@@ -163,7 +163,8 @@ struct LaunchPreparation {
         guard !own.image.name.isEmpty else { return [] }
         var preparation = ImagePreparation(
             configuration: own, paths: paths, account: account, programs: programs,
-            instance: instance, keepsChanges: arguments.keepsChanges, isDry: arguments.action != .launch)
+            instance: instance, hostName: InstanceHostName.of(configuration),
+            keepsChanges: arguments.keepsChanges, isDry: arguments.action != .launch)
         preparation.scratchBase = configuration.scratchBase(of: instance)
         let first = try preparation.prepare(
             arguments.command.isEmpty ? own.command.map { SystemText($0) } : givenCommand)

@@ -283,6 +283,11 @@ final class Runner {
             }
             if entry.isExtra { try files.at(name.number).save(wish, isWanted: true, by: entry.placement) }
             wish.environment += try beginLease(of: name)
+            if wish.place.count == .eachHost, entry.placement.scope == .domain, !wish.imageNames.isEmpty,
+                let host = placing?.host
+            {
+                wish.environment.append("\(MeshPaths.instanceHostName)=\(host)")
+            }
             files.at(name.number).note(nil, of: name.workload)
             let others = keeper.instances(of: name.workload).filter { $0.slot != name }
             let process = try launch.at(name.number).start(

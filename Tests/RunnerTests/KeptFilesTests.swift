@@ -114,7 +114,7 @@ import Testing
         let requests: [RunnerRequest] = [
             .list, .keep([1, 2], restarts: true), .own(.place([5])), .own(.hosts),
             .forget(KeeperTests.name), .takePart, .place([3]), .order(KeeperTests.name),
-            .formerOrder(KeeperTests.name), .hosts, .relay,
+            .formerOrder(KeeperTests.name), .hosts, .relay, .restart(Slot(KeeperTests.name, 1)),
             .told(key: "beat", value: [4]), .placed,
         ]
         for request in requests { #expect(try RunnerRequest(canonical: request.encoded()) == request) }

@@ -10,6 +10,7 @@ struct ImagePreparation {
     let account: Account
     let programs: Programs
     let instance: InstanceID
+    let hostName: String
     /// Whether changes are to be there at the next start.
     let keepsChanges: Bool
     /// Nothing is made, and nothing pulled.
@@ -43,7 +44,6 @@ struct ImagePreparation {
         let tree = try ImageTree(image: paths.imageTree(stored), changes: changes.upper, volumes: all)
         defer { tree.closeAll() }
         let user = try user(stored, tree)
-        let hostName = settings.hostName.isEmpty ? configuration.workload.name : settings.hostName
         let program = ImageProgram(
             stored, settings, command: given.map(\.description), hostName: hostName, home: user.home,
             terminal: Folders.environment("TERM"))

@@ -9,6 +9,8 @@ struct Instance {
     let folder: String
     /// The answer to `GET /status`, or why there is none.
     let status: Result<JSON, AdminFailure>
+    /// By which its number is found.
+    var paths: MeshPaths?
 
     var socket: String { folder + "/" + MeshPaths.adminSocketName }
 
@@ -62,7 +64,7 @@ extension Instance {
             let status = answer.flatMap { answer -> Result<JSON, AdminFailure> in
                 answer.json.map { .success($0) } ?? .failure(.malformed)
             }
-            instances.append(Instance(folder: folder, status: status))
+            instances.append(Instance(folder: folder, status: status, paths: paths))
         }
         if instances.isEmpty, MeshPlace.isInsideWorkload {
             throw Complaint(
@@ -98,11 +100,16 @@ extension Instance {
         return lstat(path, &status) == 0 && status.st_mode & S_IFMT == kind && status.st_uid == owner
     }
 
-    /// The instances of one workload: `name`, `namespace/name`, or the beginning of an instance's id.
+    /// The instances of one workload: `name`, `namespace/name`; or one of them: `name.2`, or the beginning of its id.
     static func named(_ name: String, in paths: MeshPaths) throws(Complaint) -> [Instance] {
         let all = try all(in: paths)
         let found = all.filter { $0.isCalled(name) }
         guard !found.isEmpty else {
+            if case let others = all.filter({ $0.isCalled(InstanceName(name).workload) }), !others.isEmpty {
+                throw Complaint(
+                    "the instance \"\(name)\" doesn't run on this host",
+                    fix: "use one of: \(others.map(\.title).sorted().joined(separator: ", "))")
+            }
             let running = Set(all.map(\.workload)).sorted()
             let near = Spelling.nearest(
                 to: name, among: running.map { $0.split(separator: "/").last.map(String.init) ?? $0 })
@@ -122,6 +129,9 @@ extension Instance {
     }
 
     func isCalled(_ text: String) -> Bool {
+        if case let one = InstanceName(text), let wanted = one.number {
+            return isCalled(one.workload) && number == wanted
+        }
         let name = MeshNames.dashed(text)
         return workload == name || workload.hasSuffix("/" + name)
             || (name.count >= 4 && id.hasPrefix(name.lowercased()))

@@ -68,7 +68,7 @@ struct Edges: Verb {
     }
 
     private static func isCalled(_ identity: String, _ name: String) -> Bool {
-        let own = Edge.name(identity)
+        let (own, name) = (Edge.name(identity), InstanceName(name).workload)
         return own == name || own.hasSuffix("/" + name) || identity == name
     }
 

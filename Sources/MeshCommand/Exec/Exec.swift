@@ -37,7 +37,9 @@ struct Exec: ParsableCommand {
 
     @OptionGroup var place: PlaceOptions
 
-    @Argument(help: "NAME, NAMESPACE/NAME or an instance's id.", completion: .workloads)
+    @Argument(
+        help: "NAME or NAMESPACE/NAME for its first instance, NAME.2, or an instance's id.",
+        completion: .workloads)
     var workload: String
 
     @Argument(parsing: .captureForPassthrough, help: "The program and its arguments.")
@@ -57,7 +59,9 @@ struct Exec: ParsableCommand {
     func run() throws {
         var order = ProgramOrder(words: words)
         order.hasTerminal = tty
-        order.program = program
+        let inner = program == nil ? ProgramArgument.find(self.workload, in: place.paths) : nil
+        let workload = inner?.workload ?? self.workload
+        order.program = inner?.program ?? program
         order.folder = workdir.map { Array($0.utf8) }
         // Of whose terminal it is a part: what it can do, it can do inside.
         let kind = tty ? getenv("TERM").map { ["TERM=" + String(cString: $0)] } ?? [] : []

@@ -1,4 +1,4 @@
-// The connection to the one instance that is meant.
+// The connection to the one instance that is meant: of several the one with the lowest number, else the oldest.
 
 import Glibc
 import SidecarProtocol
@@ -14,7 +14,7 @@ struct OrdersSocket {
     init(of name: String, in paths: MeshPaths) throws(Complaint) {
         var found: [(instance: Instance, socket: Int32)] = []
         for folder in Instance.folders(in: paths) {
-            let instance = Instance(folder: folder, status: .failure(.gone))
+            let instance = Instance(folder: folder, status: .failure(.gone), paths: paths)
             guard instance.isCalled(name) else { continue }
             let socket = socket(AF_UNIX, Int32(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue), 0)
             if connectUnix(socket, to: folder + "/" + MeshPaths.ordersSocketName) {
@@ -23,13 +23,19 @@ struct OrdersSocket {
                 close(socket)
             }
         }
-        guard let first = found.first else { throw OrdersSocket.missing(name, in: paths) }
-        guard found.count == 1 else {
-            for other in found { close(other.socket) }
-            let names = found.map { "\($0.instance.label) (\($0.instance.workload))" }.sorted()
+        func rank(_ instance: Instance) -> (UInt32, UInt64) {
+            (instance.number ?? .max, Instance.launch(in: instance.folder)?.begun ?? .max)
+        }
+        guard let first = found.min(by: { rank($0.instance) < rank($1.instance) }) else {
+            throw OrdersSocket.missing(name, in: paths)
+        }
+        for other in found where other.socket != first.socket { close(other.socket) }
+        let workloads = Set(found.map(\.instance.workload)).sorted()
+        guard workloads.count == 1 else {
+            close(first.socket)
             throw Complaint(
-                "\"\(name)\" means \(found.count) instances",
-                fix: "name one: \(names.joined(separator: ", "))")
+                "\"\(name)\" means several workloads", fix: "use one of: \(workloads.joined(separator: ", "))"
+            )
         }
         descriptor = first.socket
         workload = first.instance.workload

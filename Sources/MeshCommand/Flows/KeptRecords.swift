@@ -39,7 +39,7 @@ struct KeptRecords {
     var isRotated: Bool { !path.hasSuffix(".jsonl") }
 
     func isCalled(_ text: String) -> Bool {
-        let name = MeshNames.dashed(text)
+        let name = MeshNames.dashed(InstanceName(text).workload)
         return workload == name || workload.hasSuffix("/" + name)
             || (name.count >= 4 && instance.hasPrefix(name.lowercased()))
     }

@@ -20,7 +20,7 @@ struct KeptNames: ParsableArguments {
         var found: [WorkloadName] = []
         let all = sources.keys.sorted()
         for name in names {
-            let workloads = all.filter { $0.description == name || $0.name == name }
+            let workloads = called(name, among: all)
             guard workloads.count <= 1 else {
                 throw Complaint(
                     "\"\(name)\" means several workloads",
@@ -36,6 +36,12 @@ struct KeptNames: ParsableArguments {
             found += meant.filter { !found.contains($0) }
         }
         return found
+    }
+
+    /// An instance stands for its workload.
+    static func called(_ text: String, among all: [WorkloadName]) -> [WorkloadName] {
+        let name = InstanceName(text).workload
+        return all.filter { $0.description == name || $0.name == name }
     }
 
     /// Those of `shop/*`, or of a file.

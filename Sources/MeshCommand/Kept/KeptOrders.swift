@@ -18,7 +18,7 @@ struct Restart: Verb {
     static let configuration = CommandConfiguration(
         abstract: "End what mesh apply keeps running, and start it at once.",
         discussion:
-            "Several instances go one after the other. Exit codes: 0 it runs again; 1 it doesn't, or there is none of the name."
+            "Several instances go one after the other; NAME.2 is the second alone. Exit codes: 0 it runs again; 1 it doesn't, or there is none of the name."
     )
 
     @OptionGroup var subjects: KeptNames

@@ -30,7 +30,8 @@ enum OrderChange {
         let (ownNames, names) = (Set(ownWorks.map(\.workload)), orphans.union(works.map(\.workload)))
         // The last of them go on where the domain runs them.
         var (alone, placed, left): ([WorkloadName], [WorkloadName], [WorkloadName]) = ([], [], [])
-        for text in subjects.names {
+        let single = try SingleInstances(subjects.names, of: self, among: sources)
+        for text in single.others {
             // In a domain a name alone is that of the default namespace first.
             let exact = domain == nil ? nil : sources.keys.first { $0.description == "default/\(text)" }
             let found =
@@ -50,6 +51,7 @@ enum OrderChange {
             }
         }
         var outcomes = KeptOutcomes()
+        try single.restart(by: runner, &outcomes)
         try carryOut(alone, own, isGroup: alone.count > subjects.names.count, &outcomes)
         if let domain, !placed.isEmpty {
             try domain.waitUntilHeard()

@@ -109,7 +109,7 @@ struct DomainHosts {
 
     /// A workload by the name that somebody types; nil where there is none.
     func workload(called text: String) throws(Complaint) -> WorkloadName? {
-        let names = try placed().works.map(\.workload)
+        let (names, text) = (try placed().works.map(\.workload), InstanceName(text).workload)
         if let exact = names.first(where: { [text, "default/\(text)"].contains($0.description) }) {
             return exact
         }

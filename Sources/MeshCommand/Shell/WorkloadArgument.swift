@@ -1,9 +1,10 @@
 import SidecarProtocol
 
 extension WorkloadName {
-    /// A name as an operator writes it: NAME, in the namespace `default`, or NAMESPACE/NAME.
+    /// A name as an operator writes it: NAME, in the namespace `default`, or NAMESPACE/NAME. An instance stands for its
+    /// workload.
     init(argument text: String) throws(Complaint) {
-        let parts = text.split(separator: "/", omittingEmptySubsequences: false).map {
+        let parts = InstanceName(text).workload.split(separator: "/", omittingEmptySubsequences: false).map {
             MeshNames.dashed(String($0))
         }
         guard parts.count <= 2,

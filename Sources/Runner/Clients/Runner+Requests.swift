@@ -17,6 +17,11 @@ extension Runner {
                 }
                 try keep(wish, restarts: restarts)
             case .forget(let name): try order(.remove(name))
+            case .restart(let slot):
+                guard keeper.kept[slot]?.isWanted == true else {
+                    throw RunnerFailure("\(slot) doesn't run on this host", fix: "see mesh ps")
+                }
+                carryOut(keeper.restart(slot, at: Runner.now()))
             case .takePart: if placing == nil { try takePart() }
             case .own(let request): return try answer(request, own)
             // The host takes no part in a domain.

@@ -2,7 +2,7 @@
 //
 //   STATE/images/blobs        what registries sent, by its hash; shared by all images
 //               /layouts/H    an OCI layout for each image, by its manifest's hash
-//               /trees/H      its files, once for all that run it; H.one where they have one owner
+//               /trees/H      its files, once for all that run it; H.one where they have one owner; see `TreeLinks`
 //               /names/N      a StoredImage, by the hash of its name
 //               /pinned/N     the same for an image that orders name by its digest, while its name leads to another one
 //               /updates      the last outcome of `update:` for each workload
@@ -54,6 +54,9 @@ extension MeshPaths {
 
     /// Which of them a launch begins with, where a runner keeps several instances.
     package static let instanceNumberName = "MESH_INSTANCE_NUMBER"
+
+    /// The host's name, where each host runs one instance and numbers don't tell them apart.
+    package static let instanceHostName = "MESH_INSTANCE_HOST"
 
     /// The digests of the images that a launch is to run, where its order pins them.
     package static let orderedImageName = "MESH_IMAGE_ORDERED"

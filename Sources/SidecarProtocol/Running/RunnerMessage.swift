@@ -11,6 +11,8 @@ package enum RunnerRequest: Hashable, Sendable {
     case keep([UInt8], restarts: Bool)
     /// End it, and forget it.
     case forget(WorkloadName)
+    /// End one instance of this host, and start it at once.
+    case restart(Slot)
     /// Take part in deciding which host of the domain runs what.
     case takePart
     /// A signed `PlacementOrder`, for all hosts.
@@ -142,6 +144,7 @@ extension RunnerRequest {
             case .list: .array([.unsigned(1)])
             case .keep(let wish, let restarts): .array([.unsigned(2), .bytes(wish), .bool(restarts)])
             case .forget(let name): about(5, name)
+            case .restart(let slot): .array([.unsigned(120), slot.item])
             case .takePart: .array([.unsigned(6)])
             case .place(let order): .array([.unsigned(7), .bytes(order)])
             case .order(let name): about(8, name)
@@ -167,6 +170,7 @@ extension RunnerRequest {
                 throw .unexpected(field: "wish")
             }
             self = .keep(wish, restarts: restarts)
+        case (120, 2): self = .restart(try Slot(parts[1]))
         case (6, 1): self = .takePart
         case (9, 1): self = .hosts
         case (11, 1): self = .relay

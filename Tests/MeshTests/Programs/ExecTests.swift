@@ -124,7 +124,7 @@ struct ExecTests {
     }
 
     @Test(
-        "one of several instances has to be named, and an end of the workload is told", arguments: Setting.one
+        "of several instances the first is taken, and an end of the workload is told", arguments: Setting.one
     )
     func instances(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
@@ -133,8 +133,8 @@ struct ExecTests {
             let id = try #require(try await first.instanceFolder().split(separator: "/").last).prefix(8)
             let second = try mesh.launch("web", environment: ["WHICH": "second"], command: ["sleep", "1000"])
             try await second.isReady()
-            let both = try await mesh.host("mesh", "exec", "web", "true")
-            #expect(both.ending == .exited(125) && both.error.contains("\(id) (default/web)"), "\(both)")
+            let both = try await mesh.host("mesh", "exec", "web", "sh", "-c", "echo $WHICH")
+            #expect(both.output == "first\n", "\(both)")
             let one = try await mesh.host("mesh", "exec", String(id), "sh", "-c", "echo $WHICH")
             #expect(one.output == "first\n", "\(one)")
 
