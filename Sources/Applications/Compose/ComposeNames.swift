@@ -74,7 +74,9 @@ struct ComposeNames {
     }
 
     static func networks(of service: ComposeValue) throws(FileNote) -> [String] {
-        if service["network_mode"]?.text == "none" { return [] }
+        if service["network_mode"]?.text == "none" || ComposePlan.networkOwner(of: service) != nil {
+            return []
+        }
         let named = try service["networks"]?.pairs(separators: "").map(\.key) ?? []
         return named.isEmpty ? ["default"] : named
     }

@@ -8,9 +8,9 @@ package struct ComposePlan {
     /// The namespace of all of them.
     package let namespace: String
     /// Without those that have a refusal.
-    package private(set) var workloads: [ComposeWorkload] = []
+    package internal(set) var workloads: [ComposeWorkload] = []
     /// In the order of the files.
-    package private(set) var findings: [ComposeFinding] = []
+    package internal(set) var findings: [ComposeFinding] = []
     /// What somebody may want to know, and needn't do anything about.
     package private(set) var offers: [FileNote] = []
     /// What does the same as the labels of Traefik; empty where there are none.
@@ -65,6 +65,8 @@ package struct ComposePlan {
         caddyfile = proxy.caddyfile
         softenEnds()
         if workloads.contains(where: \.configuration.hasDockerSocket) { showLabels(of: services) }
+        noteNetworks()
+        joinNetworks()
     }
 
     /// The Docker API shows them, so that they have their effect.

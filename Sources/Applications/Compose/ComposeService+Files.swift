@@ -309,7 +309,7 @@ extension ComposeService {
         return mode
     }
 
-    private func content(of entry: ComposeValue.Entry) throws(FileNote) -> String {
+    func content(of entry: ComposeValue.Entry) throws(FileNote) -> String {
         if let content = entry.value["content"] { return try content.string("content") }
         guard let name = try entry.value["environment"]?.string("environment") else {
             throw entry.value.note("\(entry.key) has no content", fix: "add file: PATH")
@@ -320,64 +320,5 @@ extension ComposeService {
                 fix: "write \(name)=… into .env beside the file")
         }
         return text
-    }
-
-    // MARK: build
-
-    mutating func readBuild(_ value: ComposeValue) throws(FileNote) {
-        let context = try (value["context"] ?? value).string("context")
-        let isAddress = context.contains("://") || context.hasPrefix("git@")
-        var build = ComposeBuild(
-            context: isAddress ? context : value.source.whole(context, home: surroundings.home))
-        build.line = value.line
-        if configuration.image.name.isEmpty {
-            let name = configuration.workload
-            configuration.image.name = "\(name.namespace)-\(name.name):latest"
-        }
-        if let file = try value["dockerfile"]?.string("dockerfile") { build.options += ["--file", file] }
-        build.inline = try value["dockerfile_inline"]?.string("dockerfile_inline")
-        for (key, option) in [
-            ("target", "--target"), ("network", "--network"), ("shm_size", "--shm-size"),
-        ] {
-            if let text = try value[key]?.string(key) { build.options += [option, text] }
-        }
-        if try value["no_cache"]?.flag("no_cache") == true { build.options.append("--no-cache") }
-        if try value["pull"]?.flag("pull") == true { build.options.append("--pull-always") }
-        for entry in try value["args"]?.pairs() ?? [] {
-            guard let text = entry.value.text ?? project.variables[entry.key] else { continue }
-            build.options += ["--build-arg", "\(entry.key)=\(text)"]
-        }
-        for (key, option, joint) in [
-            ("labels", "--label", "="), ("additional_contexts", "--build-context", "="),
-            ("extra_hosts", "--add-host", ":"), ("ssh", "--ssh", "="),
-        ] {
-            for entry in try value[key]?.pairs(separators: key == "extra_hosts" ? "=:" : "=") ?? [] {
-                build.options += [option, entry.value.text.map { entry.key + joint + $0 } ?? entry.key]
-            }
-        }
-        for (key, option) in [
-            ("cache_from", "--cache-from"), ("cache_to", "--cache-to"), ("platforms", "--platform"),
-            ("tags", "--tag"),
-        ] {
-            for text in try value[key]?.strings(key) ?? [] { build.options += [option, text] }
-        }
-        for entry in value["ulimits"]?.entries ?? [] {
-            let limit =
-                entry.value.text
-                ?? ["soft", "hard"].compactMap { entry.value[$0]?.text }.joined(separator: ":")
-            build.options += ["--ulimit", "\(entry.key)=\(limit)"]
-        }
-        for item in value["secrets"]?.items ?? [] {
-            let name = try (item["source"] ?? item).string("secrets")
-            guard let entry = project.root["secrets"]?.entries.first(where: { $0.key == name }) else {
-                throw item.note("\(name) isn't below secrets:", fix: "add \"\(name): {file: …}\" there")
-            }
-            guard let file = entry.value["file"] else {
-                throw item.note("a build's secret has to be a file", fix: "add file: PATH to \(name)")
-            }
-            let path = file.source.whole(try file.string("file"), home: surroundings.home)
-            build.options += ["--secret", "id=\(item["target"]?.text ?? name),src=\(path)"]
-        }
-        workload.build = build
     }
 }

@@ -47,15 +47,11 @@ extension ComposeService {
     mutating func readNetworkMode(_ value: ComposeValue) throws(FileNote) {
         let text = try value.string("network_mode")
         switch text.split(separator: ":").first.map(String.init) ?? "" {
-        case "", "bridge", "default", "none": break
+        case "", "bridge", "default", "none", "service": break
         case "host":
             throw value.note(
                 "a service has a network of its own, and not the host's",
                 fix: "name its ports by ports:; what it calls on the local network it reaches anyway")
-        case "service":
-            throw value.note(
-                "two services can't share one network",
-                fix: "take it out, and call the other one by its name in place of localhost")
         default:
             throw value.note(
                 "network_mode \(text) isn't known", fix: "take it out, and name networks: [NAME]")

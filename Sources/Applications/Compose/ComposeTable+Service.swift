@@ -7,7 +7,7 @@ extension ComposeKey {
     private static let program: [ComposeKey] = [
         ComposeKey("image", read: { (service, value) throws(FileNote) in try service.readImage(value) }),
         ComposeKey(
-            "build", .asWritten, "by `buildah`, at `mesh apply`", .keys(build),
+            "build", .asWritten, "by `buildah`, at the first `mesh apply` and with `--build`", .keys(build),
             read: { (service, value) throws(FileNote) in try service.readBuild(value) }),
         ComposeKey(
             "pull_policy", .asWritten,
@@ -53,13 +53,18 @@ extension ComposeKey {
     private static let build: [ComposeKey] =
         [
             "context", "dockerfile", "dockerfile_inline", "args", "target", "labels", "no_cache", "pull",
-            "network", "ssh", "secrets", "cache_from", "cache_to", "additional_contexts", "extra_hosts",
-            "shm_size", "ulimits", "platforms", "tags",
+            "network", "ssh", "secrets", "additional_contexts", "extra_hosts",
+            "shm_size", "ulimits", "tags",
         ].map { ComposeKey($0) } + [
+            ComposeKey("cache_from", ownCache), ComposeKey("cache_to", ownCache),
+            ComposeKey("no_cache_filter", ownCache),
+            ComposeKey("platforms", .otherwise("the image is built for this host's processor")),
             ComposeKey("provenance", .withoutEffect(.notes)), ComposeKey("sbom", .withoutEffect(.notes)),
             ComposeKey("isolation", .withoutEffect(.kernel)),
             ComposeKey("privileged", noPrivileges), ComposeKey("entitlements", noPrivileges),
         ]
+
+    private static let ownCache = Fate.otherwise("left out: the build uses buildah's cache on this host")
 
     static let noPrivileges = Fate.refused(
         "no program gets the host's own rights", fix: "take it out, and name what it needs by cap_add")
@@ -143,14 +148,14 @@ extension ComposeKey {
                         "priority", "gw_priority",
                     ].map { ComposeKey($0, .withoutEffect(.networks)) })),
         ComposeKey(
-            "network_mode", .asWritten, "`bridge` and `none`",
+            "network_mode", .asWritten, "`bridge`, `none`, and [`service:NAME`](IMAGES.md#shared-networks)",
             read: { (service, value) throws(FileNote) in try service.readNetworkMode(value) }),
         ComposeKey("links", read: { (service, value) throws(FileNote) in try service.readLinks(value) }),
         ComposeKey(
             "external_links",
             .refused(
                 "other projects' services aren't in this one's networks",
-                fix: "write x-mesh: {calls: [PROJECT/SERVICE]}, and accepts at the other one")),
+                fix: "give both services a network with external: true")),
         ComposeKey("container_name", .asWritten, "a further name by which others call it"),
         ComposeKey(
             "extra_hosts", read: { (service, value) throws(FileNote) in try service.readExtraHosts(value) }),

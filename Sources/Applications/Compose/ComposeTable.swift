@@ -14,8 +14,8 @@ extension ComposeKey {
         ComposeKey("services", .asWritten, "a workload each, with a sidecar of its own", .named(service)),
         ComposeKey(
             "networks", .asWritten,
-            "services that share one may call each other, and no others. The services of other projects aren't in an "
-                + "`external` one: name them by `x-mesh`", .named(network)),
+            "services that share one may call each other, and no others. [Several projects](IMAGES.md#shared-networks) share one "
+                + "by `external` or `name`", .named(network)),
         ComposeKey("volumes", .asWritten, "folders that mesh keeps for the project", .named(volume)),
         ComposeKey("secrets", .asWritten, "", .named(secret)),
         ComposeKey("configs", .asWritten, "", .named(config)),

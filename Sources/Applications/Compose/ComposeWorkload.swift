@@ -86,6 +86,9 @@ package struct ComposeWorkload: Sendable {
     package var followedImages: [String] = []
     /// Its health isn't to be asked for, not even by what its image says.
     package var isUnchecked = false
+    /// Services that share its network, itself first: one for each of its programs. Empty where none does.
+    package var members: [ComposeWorkload] = []
+    package var networks: [NetworkMembership] = []
 
     init(_ entry: ComposeValue.Entry, _ name: WorkloadName) {
         service = entry.key
@@ -101,9 +104,27 @@ package struct ComposeBuild: Hashable, Sendable {
     package var context: String
     /// Options, each of one word, or of two that stand beside each other.
     package var options: [String] = []
+    /// A whole path, or one inside the repository; nil for the usual name.
+    package var dockerfile: String?
     /// In place of a Dockerfile.
     package var inline: String?
+    /// The stage that is wanted; empty for the last.
+    package var target = ""
+    package var arguments: [String: String] = [:]
+    /// Further contexts, by the names that the Dockerfile has for them.
+    package var folders: [String: String] = [:]
+    package var images: [String: String] = [:]
+    package var secrets: [String: ComposeWorkload.KeptFile.Content] = [:]
+    /// Base images are fetched anew.
+    package var pulls = false
     package var line = 1
+
+    package var isLocal: Bool { context.hasPrefix("/") }
+
+    /// Where the service names none.
+    static func imageName(of workload: WorkloadName) -> String {
+        "\(workload.namespace)-\(workload.name):latest"
+    }
 }
 
 /// What a project's services ask of the host.

@@ -12,6 +12,7 @@ struct AppliedCompose {
     private(set) var workloads: [AppliedWorkload] = []
     /// Files that volumes name, and that aren't there.
     private(set) var missing: [ComposeFinding] = []
+    let networks: SharedNetworks
 
     /// - Parameters:
     ///   - files: whole paths; a later file overrides those before it.
@@ -33,7 +34,8 @@ struct AppliedCompose {
                 file: error.file ?? folder.files[0],
                 problems: [ConfigurationProblem(line: error.line, error.error)])
         }
-        for workload in plan.workloads {
+        networks = try SharedNetworks(plan, in: place)
+        for workload in networks.workloads {
             missing += AppliedCompose.missingFiles(of: workload, place)
             workloads.append(
                 try AppliedWorkload(

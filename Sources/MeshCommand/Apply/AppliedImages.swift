@@ -31,11 +31,13 @@ enum AppliedImages {
                         } else { StoredImage?.none }
                     (digests[name], health) = (image?.digest, image?.healthCheck)
                 }
-                if settings.name == configuration.image.name, workloads[index].wish.health == nil,
+                let first = workloads[index].compose?.members.first?.configuration ?? configuration
+                if settings.name == first.image.name, workloads[index].wish.health == nil,
                     !workloads[index].isUnchecked
                 {
                     workloads[index].wish.health = health
                 }
+                if let health { workloads[index].checkMembers(of: settings.name, by: health) }
             }
             workloads[index].wish.images = digests
             if configuration.place.update.isSet { workloads[index].wish.orderImages() }
@@ -47,7 +49,9 @@ enum AppliedImages {
         of workload: AppliedWorkload, in paths: MeshPaths, isAnew: Bool
     ) throws(Complaint) -> Wish? {
         guard workload.configuration.place.update.isSet else { return nil }
-        guard workload.compose?.build == nil, workload.compose?.pulling != .never else {
+        guard workload.compose?.services.allSatisfy({ $0.build == nil }) != false,
+            workload.compose?.pulling != .never
+        else {
             throw Complaint(
                 "\(workload.wish.workload) has update, and its image doesn't come from a registry",
                 fix: "leave update out beside build and pull_policy: never", exitCode: 2)
@@ -57,6 +61,19 @@ enum AppliedImages {
             standing.place.update.isSet
         else { return nil }
         return standing
+    }
+}
+
+extension AppliedWorkload {
+    /// Services in another one's network have the checks of their images, too.
+    fileprivate mutating func checkMembers(of image: String, by health: HealthCheck) {
+        for (member, var program) in zip(compose?.members ?? [], configuration.programs).dropFirst()
+        where program.image.name == image && !member.isUnchecked
+            && !wish.checks.contains(where: { $0.program == program.name })
+        {
+            program.health = health
+            if let checks = ProgramChecks(program) { wish.checks.append(checks) }
+        }
     }
 }
 

@@ -24,6 +24,7 @@ extension AppliedWorkload {
         self.init(workload.configuration, source: source, folder: folder)
         wish.preparation.limits = workload.limits
         wish.labels = workload.labels
+        wish.networks = workload.networks
         if let patience = workload.patience { wish.patience = patience }
         (compose, isUnchecked) = (workload, workload.isUnchecked)
     }

@@ -49,7 +49,9 @@ extension AppliedWorkload {
     private var launchVersion: UInt64 {
         var fixed = configuration
         let plain = WorkloadConfiguration(workload: configuration.workload)
-        for key in ConfigurationKey.all where !key.needsStart { key.copy(plain, &fixed) }
+        for key in ConfigurationKey.all where !key.needsStart && key.name != "names" {
+            key.copy(plain, &fixed)
+        }
         var launch = Wish(
             workload: wish.workload, configuration: fixed.encoded(), source: "", folder: wish.folder)
         (launch.environment, launch.preparation, launch.files) = (

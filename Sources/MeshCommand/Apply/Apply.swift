@@ -35,6 +35,7 @@ struct Apply: Verb {
     var guests = 0
 
     @Flag(help: "Fetch images anew, and build those that are built.") var pull = false
+    @Flag(help: "Build the images of build: anew, and fetch no others.") var build = false
 
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var domain: DomainOption
@@ -55,7 +56,9 @@ struct Apply: Verb {
         try applied.alerts?.refuse(options.place, isTrial: diff)
         try OwnedNames.refuse(
             AppliedPlaces.complete(applied.workloads, on: host), options.place, isTrial: diff)
-        if !diff { try ComposeNeeds(paths: paths, isAnew: pull).complete(applied.workloads) }
+        if !diff {
+            try ComposeNeeds(paths: paths, isAnew: pull, buildsAnew: build).complete(applied.workloads)
+        }
         try applied.manifests?.prepare(in: paths, isTrial: diff)
         try applied.takeImages(in: paths, pulls: !diff, isAnew: pull)
         let needs = try AppliedNeeds(applied.workloads, in: paths)
@@ -66,15 +69,19 @@ struct Apply: Verb {
         let invitation = try guests == 0 ? nil : Apply.invite(guests, options)
         let deployment = try Deployment(
             workloads, options.place, trustDomain: trustDomain, isTrial: diff, hasGuests: invitation != nil)
+        // Before these services start, which may call the others at once.
+        let linking = try applied.compose?.networks.tell(options.place, isTrial: diff) ?? []
         var outcomes = KeptOutcomes()
         if diff { deployment.plan(&outcomes) } else { try deployment.carryOut(&outcomes) }
         if !diff { try AppliedSites.report(workloads, paths, &outcomes) }
         let alertNotes = try applied.alerts?.carryOut(options.place, isTrial: diff, &outcomes) ?? []
+        // Images of versions before the last are of no more use.
+        if !diff, pull || build { try? ImageStore(paths: paths).clean() }
         let advice = !diff && (deployment.isNew || applied.alerts != nil) ? Comeback().advice : nil
         var answer = outcomes.answer(json: options.json)
         answer.warning =
             (invitation?.warning ?? "") + Apply.notes(applied)
-            + (deployment.notes + alertNotes).map { Table.visible($0) + "\n" }.joined()
+            + (deployment.notes + linking + alertNotes).map { Table.visible($0) + "\n" }.joined()
             + (needs.notes + (applied.compose?.leftovers(in: paths) ?? [])
             + HostLimits.notes(on: workloads.map(\.configuration))
             + TakeoverReport.notes(on: workloads.map(\.wish), paths)).map { Table.visible($0) + "\n" }

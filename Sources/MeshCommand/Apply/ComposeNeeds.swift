@@ -9,19 +9,32 @@ struct ComposeNeeds {
     let paths: MeshPaths
     /// Whether images are fetched and built anew that are here.
     let isAnew: Bool
+    /// Whether those that are built are built anew, and others left alone.
+    var buildsAnew = false
 
-    func complete(_ workloads: [AppliedWorkload]) throws(Complaint) {
+    /// - Parameter project: all services, whose images these may begin with.
+    func complete(_ workloads: [AppliedWorkload], among project: [AppliedWorkload]? = nil) throws(Complaint) {
         // With --pull, a workload's own image is fetched below.
         let followed = workloads.filter { !isAnew || $0.configuration.image.name.isEmpty }
         ImageStore(paths: paths).follow(followed.flatMap { $0.compose?.followedImages ?? [] })
+        let services = workloads.compactMap(\.compose).flatMap(\.services)
+        var builds = ImageBuilds(
+            (project ?? workloads).compactMap(\.compose).flatMap(\.services), paths: paths,
+            isAnew: isAnew || buildsAnew,
+            pulls: isAnew)
+        let wanted =
+            workloads.filter { $0.compose == nil }.map { ($0.configuration.image.name, .whenMissing) }
+            + services.map { ($0.configuration.image.name, $0.pulling) }
         var fetched: Set<String> = []
-        for workload in workloads where !workload.configuration.image.name.isEmpty {
-            let pulling = workload.compose?.pulling ?? .whenMissing
-            guard fetched.insert("\(pulling) \(workload.configuration.image.name)").inserted else { continue }
-            try fetch(workload)
+        for (image, pulling) in wanted where !image.isEmpty && fetched.insert("\(pulling) \(image)").inserted
+        {
+            let name = try ImageArgument.name(image)
+            if !builds.makes(name) { try fetch(name, pulling) }
+        }
+        for service in services where service.build != nil {
+            try builds.build(try ImageArgument.name(service.configuration.image.name))
         }
         for case let workload? in workloads.map(\.compose) {
-            if workload.build != nil { try build(workload) }
             for file in workload.files { try keep(file, of: workload.configuration.workload.namespace) }
         }
         try SharedVolumes.adopt(workloads, in: paths)
@@ -31,11 +44,8 @@ struct ComposeNeeds {
     // MARK: Images
 
     /// Where more is asked for than that there is one.
-    private func fetch(_ workload: AppliedWorkload) throws(Complaint) {
-        guard workload.compose?.build == nil else { return }
-        let name = try ImageArgument.name(workload.configuration.image.name)
+    private func fetch(_ name: ImageName, _ pulling: ComposeWorkload.Pulling) throws(Complaint) {
         let store = ImageStore(paths: paths)
-        let pulling = workload.compose?.pulling ?? .whenMissing
         if pulling == .never {
             guard store.image(name) == nil else { return }
             throw Complaint(
@@ -51,55 +61,6 @@ struct ComposeNeeds {
         }
     }
 
-    /// By buildah, whose result is handed over as a layout of files.
-    private func build(_ workload: ComposeWorkload) throws(Complaint) {
-        guard let order = workload.build else { return }
-        let store = ImageStore(paths: paths)
-        let name = try ImageArgument.name(workload.configuration.image.name)
-        guard isAnew || workload.pulling == .builds || store.image(name) == nil else { return }
-        let folder = "\(paths.state)/builds"
-        try PrivateFolder.make(folder, in: paths)
-        let draft = "\(folder)/\(getpid())"
-        defer { _ = try? ToolRun.run(["rm", "-rf", "--", draft, draft + ".file"]) }
-        var words = ["buildah", "build", "--layers", "--tag", "mesh-build-\(getpid())"] + order.options
-        // RUN lines need a runtime for containers otherwise.
-        if !["crun", "runc"].contains(where: ComposeNeeds.isThere) { words += ["--isolation", "chroot"] }
-        if let inline = order.inline {
-            try write(Array(inline.utf8), to: draft + ".file")
-            words += ["--file", draft + ".file"]
-        }
-        StandardError.write("mesh: builds \(name.familiar)\n")
-        let built = try ComposeNeeds.run(words + ["--", order.context])
-        guard built.hasSucceeded else {
-            throw Complaint(
-                "\(workload.file):\(order.line): \(workload.service) can't be built: "
-                    + ImageTrouble.lastWords(built.complaints),
-                fix: "try it by hand: buildah build \(order.context)")
-        }
-        let pushed = try ComposeNeeds.run(["buildah", "push", "mesh-build-\(getpid())", "oci:\(draft):image"])
-        _ = try? ComposeNeeds.run(["buildah", "rmi", "mesh-build-\(getpid())"])
-        guard pushed.hasSucceeded else {
-            throw Complaint(
-                "what was built of \(workload.service) can't be taken over: "
-                    + ImageTrouble.lastWords(pushed.complaints), fix: "look whether the disk has room")
-        }
-        _ = try store.bring(ImageSource(place: "oci:\(draft):image", title: name.familiar), as: name)
-    }
-
-    private static func isThere(_ program: String) -> Bool {
-        let path = getenv("PATH").map { String(cString: $0) } ?? ""
-        return ProgramSearch.find(program, folder: "/", searchPath: path) != nil
-    }
-
-    private static func run(_ words: [String]) throws(Complaint) -> ToolRun {
-        guard isThere(words[0]) else {
-            throw Complaint(
-                "build: needs buildah, which isn't installed",
-                fix: "as root: apt install buildah; or build the image elsewhere, and name it by image:")
-        }
-        return try ToolRun.run(words, isShown: isatty(STDERR_FILENO) == 1)
-    }
-
     // MARK: Files
 
     /// A volume that is one file.
@@ -112,7 +73,7 @@ struct ComposeNeeds {
         case .copy(let path): content = try FileContent.read(path, atMost: 64 << 20)
         }
         let draft = "\(place).\(getpid())"
-        try write(content, to: draft)
+        try ComposeNeeds.write(content, to: draft)
         chmod(draft, mode_t(file.mode))
         if let owner = file.owner, owner != "0:0", let launcher = ProgramSearch.own("mesh-launch") {
             let run = try ToolRun.run([launcher, "--inside-ids", "chown", owner, draft])
@@ -128,7 +89,7 @@ struct ComposeNeeds {
         }
     }
 
-    private func write(_ bytes: [UInt8], to path: String) throws(Complaint) {
+    static func write(_ bytes: [UInt8], to path: String) throws(Complaint) {
         let file = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
         defer { if file >= 0 { close(file) } }
         guard file >= 0, writeAll(file, bytes) else {

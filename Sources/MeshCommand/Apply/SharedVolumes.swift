@@ -11,38 +11,51 @@ enum SharedVolumes {
     static func complete(_ workloads: inout [AppliedWorkload], in paths: MeshPaths) {
         var declared: [WorkloadName: [ComposeWorkload.ImageVolume]] = [:]
         let store = ImageStore(paths: paths)
-        for workload in workloads {
-            guard let compose = workload.compose, compose.sharesVolumes,
-                let name = try? ImageName(parsing: workload.configuration.image.name)
-            else { continue }
+        for compose in workloads.compactMap(\.compose).flatMap(\.services) where compose.sharesVolumes {
+            guard let name = try? ImageName(parsing: compose.configuration.image.name) else { continue }
+            let owner = compose.configuration.workload
             let targets = (store.image(name)?.volumes ?? []).compactMap {
                 try? ConfigurationGrammar.volumeTarget($0)
             }
             let covered = Set(compose.configuration.image.volumes.map(\.target))
-            declared[workload.wish.workload] = targets.sorted().filter { !covered.contains($0) }
-                .map { .init(owner: workload.wish.workload, target: $0) }
+            declared[owner] = targets.sorted().filter { !covered.contains($0) }
+                .map { .init(owner: owner, target: $0) }
                 .filter { (try? ConfigurationGrammar.volumeName($0.name)) != nil }
         }
         guard !declared.isEmpty else { return }
         for index in workloads.indices {
             guard let compose = workloads[index].compose else { continue }
-            var volumes = compose.configuration.image.volumes
             var shared: [ComposeWorkload.ImageVolume] = []
-            let own = (workload: compose.configuration.workload, isReadOnly: false)
-            for source in compose.volumeSources.map({ (workload: $0.workload, isReadOnly: $0.isReadOnly) })
-                + [own]
-            {
-                for volume in declared[source.workload] ?? []
-                where !volumes.contains(where: { $0.target == volume.target }) {
-                    volumes.append(
-                        Volume(.named(volume.name), at: volume.target, isReadOnly: source.isReadOnly))
-                    shared.append(volume)
+            for (number, service) in compose.services.enumerated() {
+                let (volumes, added) = SharedVolumes.volumes(of: service, declared)
+                shared += added
+                guard !added.isEmpty || !compose.imageVolumes.isEmpty else { continue }
+                if compose.members.isEmpty {
+                    workloads[index].configuration.image.volumes = volumes
+                } else {
+                    workloads[index].configuration.programs[number].image.volumes = volumes
                 }
             }
-            guard shared != compose.imageVolumes else { continue }
-            workloads[index].configuration.image.volumes = volumes
             workloads[index].compose?.imageVolumes = shared
         }
+    }
+
+    private static func volumes(
+        of service: ComposeWorkload, _ declared: [WorkloadName: [ComposeWorkload.ImageVolume]]
+    ) -> (all: [Volume], added: [ComposeWorkload.ImageVolume]) {
+        var volumes = service.configuration.image.volumes
+        var shared: [ComposeWorkload.ImageVolume] = []
+        let own = (workload: service.configuration.workload, isReadOnly: false)
+        for source in service.volumeSources.map({ (workload: $0.workload, isReadOnly: $0.isReadOnly) }) + [
+            own
+        ] {
+            for volume in declared[source.workload] ?? []
+            where !volumes.contains(where: { $0.target == volume.target }) {
+                volumes.append(Volume(.named(volume.name), at: volume.target, isReadOnly: source.isReadOnly))
+                shared.append(volume)
+            }
+        }
+        return (volumes, shared)
     }
 
     /// Moves the data of a volume that was an instance's own to its name. A program that runs goes on writing to it, and

@@ -84,6 +84,7 @@ enum PlanReport {
         }
         if !notes.isEmpty { parts.append(notes.map { Table.visible($0) + "\n" }.joined()) }
         if !applied.workloads.isEmpty { parts.append(workloads(applied)) }
+        if let shared = applied.compose?.networks.report, !shared.isEmpty { parts.append(shared) }
         if let caddyfile = applied.compose?.plan.caddyfile, !caddyfile.isEmpty {
             parts.append(
                 "In place of Traefik, a service of the image caddy with this Caddyfile, in the same networks:\n\n"
@@ -193,6 +194,7 @@ enum PlanReport {
                         } ?? .null,
                         "ulimits": .list(workload.wish.preparation.limits.map(limit)),
                         "calls": .list(workload.configuration.calls.map { .text($0.target.description) }),
+                        "accepts": .list(workload.configuration.accepts.map { .text($0.from.description) }),
                         "egress": .list(workload.configuration.egress.map { .text($0.spelling) }),
                         "publish": .list(workload.configuration.publish.map { .text($0.spelling) }),
                     ])

@@ -3,14 +3,16 @@
 import Applications
 import ArgumentParser
 import Glibc
+import Primitives
 import SidecarProtocol
 
 struct Run: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Run a service once at this terminal, mostly with another command.",
         discussion: """
-            It has the service's image, variables, volumes and name, and may call whom the service may; nobody calls it, and \
-            no port leads to it. The service is one of the compose file of this folder, or one that mesh apply keeps. What it \
+            It has the service's image, variables, volumes and name, and may call whom the service may, and the running \
+            service by its name. Nobody calls it, and no port leads to it. The service is one of the compose file of this \
+            folder, whatever its profiles, or one that mesh apply keeps. What it \
             needs has to run: mesh apply.
 
             Exit codes: the program's own, or it ends by the program's signal; 125 mesh failed; 126 the program can't be \
@@ -35,6 +37,17 @@ struct Run: ParsableCommand {
         configuration.accepts = []
         configuration.serves = []
         configuration.log = nil
+        configuration.calls = configuration.calls.filter { $0.target != configuration.workload }
+        if configuration.calls.count < Limits.configurationListMaximum {
+            configuration.calls.append(.init(target: configuration.workload, port: nil))
+        }
+        // As its hostname, a name of the service would lead to this program.
+        let hostName = configuration.image.hostName.lowercased()
+        if MeshNames.dashed(hostName) == configuration.workload.name
+            || configuration.names.contains(where: { $0.name == hostName })
+        {
+            configuration.image.hostName = ""
+        }
         let words = command.first == "--" ? Array(command.dropFirst()) : command
         let name = configuration.workload
         let file = "\(paths.state)/runs/\(name.namespace).\(name.name).yaml"
@@ -58,15 +71,15 @@ struct Run: ParsableCommand {
 
     private func found(_ paths: MeshPaths) throws -> (WorkloadConfiguration, folder: String) {
         if let files = try? ComposeFolder.named([], compose) {
-            let applied = try AppliedFiles(
-                files, trustDomain: TrustFiles.ownDomain(paths), options: compose, place: paths)
-            let workload = applied.workloads.first {
-                $0.compose?.service == service || $0.configuration.workload.description == service
-            }
-            if let workload {
+            let applied = try project(files, paths)
+            for workload in applied.workloads {
+                guard
+                    let configuration = workload.configuration(ofService: InstanceName(service).workload)
+                        ?? workload.configuration(ofService: service)
+                else { continue }
                 try applied.compose?.refuse()
-                try ComposeNeeds(paths: paths, isAnew: false).complete([workload])
-                return (workload.configuration, workload.wish.folder)
+                try ComposeNeeds(paths: paths, isAnew: false).complete([workload], among: applied.workloads)
+                return (configuration, workload.wish.folder)
             }
             guard compose.file.isEmpty else {
                 let names = applied.workloads.compactMap(\.compose?.service)
@@ -92,6 +105,18 @@ struct Run: ParsableCommand {
         return (configuration, wish.folder)
     }
 
+    /// With the profiles of the service that is named.
+    private func project(_ files: [String], _ paths: MeshPaths) throws -> AppliedFiles {
+        let domain = TrustFiles.ownDomain(paths)
+        let applied = try AppliedFiles(files, trustDomain: domain, options: compose, place: paths)
+        guard let profile = applied.compose?.plan.missingProfiles(of: service), !profile.isEmpty else {
+            return applied
+        }
+        var options = compose
+        options.profile += profile
+        return try AppliedFiles(files, trustDomain: domain, options: options, place: paths)
+    }
+
     /// One file a service: the next run writes it anew.
     private static func write(_ text: String, to path: String) throws(Complaint) {
         let folder = ComposeFolder.folder(of: path)
@@ -104,5 +129,17 @@ struct Run: ParsableCommand {
                 "\(path) can't be written: \(errorText(errno))", fix: "check its folder",
                 exitCode: Exec.ownFailure)
         }
+    }
+}
+
+extension AppliedWorkload {
+    /// What runs for a service of a compose file alone; nil where the service is no part of this workload.
+    fileprivate func configuration(ofService name: String) -> WorkloadConfiguration? {
+        let isOwn = compose?.service == name || configuration.workload.description == name
+        guard let members = compose?.members, !members.isEmpty else { return isOwn ? configuration : nil }
+        guard let index = members.firstIndex(where: { $0.service == name }) ?? (isOwn ? 0 : nil) else {
+            return nil
+        }
+        return configuration.alone(configuration.programs[index])
     }
 }

@@ -21,6 +21,8 @@ package struct SpecDifference: Hashable, Sendable {
         let keys = ConfigurationKey.all.filter { $0.differs(before, after) }
         isLive = keys.contains { $0.change == .live }
         fixed = keys.filter(\.needsStart).map(\.name)
+        // Hosts of earlier releases read `names` at the start alone.
+        if old.ownNames(of: before) != wish.ownNames(of: after) { fixed.append("names") }
         if old.folder != wish.folder { fixed.append("its folder") }
         if old.writtenEnvironment != wish.writtenEnvironment { fixed.append("its variables") }
         if wish.images.differs(from: old.images) { fixed.append("its image") }
@@ -31,6 +33,7 @@ package struct SpecDifference: Hashable, Sendable {
         if old.schedule.isSet != wish.schedule.isSet { fixed.append("schedule") }
         names = keys.map(\.name)
         if old.published != wish.published, !names.contains("publish") { names.append("publish") }
+        if old.networks.filter(\.isNamed) != wish.networks.filter(\.isNamed) { names.append("networks") }
         if old.labels != wish.labels { names.append("labels") }
         if old.patience != wish.patience { names.append("its stop timeout") }
         if old.health != wish.health, !names.contains("health") { names.append("health") }
@@ -46,6 +49,14 @@ extension Wish {
     /// The variables that its source sets.
     fileprivate var writtenEnvironment: [String] {
         ownEnvironment.filter { !$0.hasPrefix(Wish.filesMarkName + "=") }
+    }
+
+    /// All but those of other projects' services in its networks.
+    fileprivate func ownNames(of configuration: WorkloadConfiguration) -> [KnownName] {
+        configuration.names.filter { name in
+            guard !networks.isEmpty, case .workload(let target) = name.target else { return true }
+            return target.namespace == workload.namespace
+        }
     }
 
     fileprivate func hasOtherFiles(than former: Wish) -> Bool {

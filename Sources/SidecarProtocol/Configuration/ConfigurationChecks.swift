@@ -270,6 +270,12 @@ extension WorkloadConfiguration {
         // Without state, there is no `state.mesh` for channels that are new.
         let begins = !keepsState && !hasState && other.hasState && consistency == other.consistency
         return keysChanged(.fixed, in: other) + (begins ? ["the first of publishes and subscribes"] : [])
+            + (namesOfAddresses == other.namesOfAddresses ? [] : ["names"])
+    }
+
+    /// They stand in the program's /etc/hosts.
+    private var namesOfAddresses: [KnownName] {
+        names.filter { if case .address = $0.target { true } else { false } }
     }
 
     /// The keys in which `other` differs and that change live.

@@ -66,7 +66,7 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in try Device(parsing: text) }),
         .single(
             "hostname", \.image.hostName, .fixed, example: "web-1",
-            "What a program of an image takes its host's name to be, if not the workload's name.",
+            "What a program of an image takes its host's name to be, if not the workload's name (`web`, `web-2`, …).",
             value: { .text($0.isEmpty ? "none" : $0) },
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "none" ? "" : try ConfigurationGrammar.hostName(text)
@@ -97,12 +97,12 @@ extension ConfigurationKey {
 
     static let knownNames: [ConfigurationKey] = [
         .list(
-            "names", \.names, form: .pairs, .fixed, example: "database=db",
+            "names", \.names, form: .pairs, .live, example: "database=db",
             """
             Other names by which the program asks for workloads, addresses or hosts outside: `{database: db, printer: \
             192.0.2.7}`. A name that stands twice, `[page=web-a, page=web-b]`, leads to either, and to those that answer \
             before others; where each also has a name below it (`a.page`), it has all their addresses. \
-            They permit nothing; `calls` and `egress` do.
+            They permit nothing; `calls` and `egress` do. Names of addresses change only with a new start.
             """,
             value: { .text($0.spelling) },
             replaces: { $0.name == $1.name },

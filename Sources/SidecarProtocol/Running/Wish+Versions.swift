@@ -14,7 +14,7 @@ extension Wish {
         (wish.place, wish.needs, wish.surroundings, wish.source) = (PlaceSettings(), [], [], "")
         wish.hasPrivateAddresses = false
         (wish.compiled, wish.statedLaunchVersion) = ([], nil)
-        (wish.published, wish.labels) = ([], [])
+        (wish.published, wish.labels, wish.networks) = ([], [], [])
         return CBOR.array([.bytes(wish.encoded()), .unsigned(turn)]).shortHash
     }
 

@@ -29,6 +29,8 @@ package struct Wish: Hashable, Sendable {
     /// Whether its output has a log though its config names none.
     package var keepsLog = false
     package var health: HealthCheck?
+    /// Of a compose file's service. Only `mesh apply` reads them, and they are no part of its version.
+    package var networks: [NetworkMembership] = []
     /// What has to be before it is started.
     package var needs: [Need] = []
     /// When it is started; else it is kept running.
@@ -82,6 +84,7 @@ extension Wish {
         /// Even ones from 64 on are passed over by runners that don't know them.
         static let health: UInt64 = 64
         static let needs: UInt64 = 66
+        static let networks: UInt64 = 238
         static let place: UInt64 = 68
         static let volumes: UInt64 = 70
         static let programs: UInt64 = 72
@@ -113,6 +116,7 @@ extension Wish {
         if hasPrivateAddresses { fields.known[Key.hasPrivateAddresses] = .bool(true) }
         fields.known[Key.health] = health.map(\.item)
         if !needs.isEmpty { fields.known[Key.needs] = .array(needs.map(\.item)) }
+        if !networks.isEmpty { fields.known[Key.networks] = .array(networks.map(\.item)) }
         if place != PlaceSettings() { fields.known[Key.place] = place.item }
         if !volumes.isEmpty { fields.known[Key.volumes] = .array(volumes.map { .text($0) }) }
         if !labels.isEmpty { fields.known[Key.labels] = .array(labels.map { .text($0) }) }
@@ -133,7 +137,7 @@ extension Wish {
             canonical: bytes, of: "wish", keys: Key.namespace...Key.keepsLog,
             later: [
                 Key.health, Key.needs, Key.place, Key.volumes, Key.programs, Key.paths, Key.files,
-                Key.schedule, Key.readiness, Key.labels, Key.hasPrivateAddresses,
+                Key.schedule, Key.readiness, Key.labels, Key.hasPrivateAddresses, Key.networks,
                 Key.published, Key.compiled, Key.checks, Key.launchVersion,
             ]
         ).known
@@ -160,6 +164,11 @@ extension Wish {
             if let item = fields[Key.health] { health = try HealthCheck(item) }
             if fields[Key.needs] != nil {
                 for item in try fields.array(Key.needs, "needs") { needs.append(try Need(item)) }
+            }
+            if fields[Key.networks] != nil {
+                for item in try fields.array(Key.networks, "networks") {
+                    networks.append(try NetworkMembership(item))
+                }
             }
             if let item = fields[Key.place] { place = try PlaceSettings(item) }
             if let item = fields[Key.schedule] { schedule = try Schedule(item) }

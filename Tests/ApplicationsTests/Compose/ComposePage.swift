@@ -27,7 +27,7 @@ enum ComposePage {
         | names | the project is a namespace, called as its folder is: `shop/web`. Services find each other as `web`, and by `container_name`, `hostname`, aliases and links |
         | who calls whom | services that share a network, on every port. Others can't, on whatever port |
         | outside | `public` and `lan`, but for services whose networks are all `internal` |
-        | images | fetched where they are missing, and built by `buildah`; `mesh apply --pull` does both anew |
+        | images | fetched where they are missing, and [built](IMAGES.md#building) by `buildah`; `mesh apply --build` builds anew, and `--pull` does both |
         | volumes | `mesh volume list`, `backup shop/data data.tar.gz`, `restore shop/data data.tar.gz`, `remove`; [copies and moves](DATA.md) |
 
         ## Differences from docker compose

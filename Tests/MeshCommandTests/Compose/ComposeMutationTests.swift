@@ -30,7 +30,14 @@ import Testing
           redis: {image: redis, x-mesh: {state: eventual}}
         networks: {n: {internal: true}}
         volumes: {d: {driver_opts: {type: none, o: bind, device: /x}}}
-        """, "include: [b.yaml]\nservices: !reset\n", "A=1\nexport B=\"$A\\n\" # c\nC='d'\n",
+        """,
+        """
+        services:
+          a: {build: {target: t, additional_contexts: {c: "service:b"}}, networks: [p]}
+          b: {image: b, network_mode: "service:a", depends_on: [a], working_dir: /w, environment: [A=1]}
+        networks: {p: {external: true}}
+        """, "ARG B=a:${V:-1}\nFROM $B AS s\nCOPY --link --from=x \\\n a b\nRUN <<E\nHEALTHCHECK NONE\n",
+        "include: [b.yaml]\nservices: !reset\n", "A=1\nexport B=\"$A\\n\" # c\nC='d'\n",
     ].map { Array($0.utf8) }
 
     /// What is planned can be printed and read again, and what isn't is said of a line that is there.
@@ -41,6 +48,7 @@ import Testing
             let lineCount = 2 + text.utf8.count { $0 == 10 || $0 == 13 }
             _ = try? DotEnv.read(text, outer: { _ in nil })
             _ = CommandWords.split(text)
+            _ = Dockerfile(bytes, arguments: [:]).healthSource(of: "s")
             do throws(FileNote) {
                 let plan = try ComposeFiles.plan([
                     "compose.yaml": text, "b.yaml": "services: {c: {image: c}}",

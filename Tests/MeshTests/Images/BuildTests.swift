@@ -27,14 +27,7 @@ struct BuildTests {
 
                 """
             try lines.write(toFile: folder + "/app/Dockerfile", atomically: true, encoding: .utf8)
-            // What buildah keeps is gone with the test.
-            let storage = try mesh.write(
-                """
-                [storage]
-                driver = "vfs"
-                graphroot = "\(mesh.work)/storage"
-                runroot = "\(mesh.work)/storage-run"
-                """, to: "storage.conf")
+            let environment = try storage(mesh)
             func apply(_ word: String, _ options: [String] = []) async throws -> String {
                 try mesh.write(
                     """
@@ -51,7 +44,7 @@ struct BuildTests {
                     """, to: "shop/compose.yaml")
                 let applied = try await mesh.start(
                     ["mesh", "apply", folder] + options, as: "apply",
-                    environment: ["CONTAINERS_STORAGE_CONF": storage]
+                    environment: environment
                 ).outcome(
                     within: .seconds(120))
                 #expect(applied.isSuccess, "\(applied)")
@@ -60,6 +53,68 @@ struct BuildTests {
             #expect(try await apply("care").hasPrefix("built with care\n"))
             #expect(try await mesh.host("mesh", "logs", "shop/inline").output.hasPrefix("from lines\n"))
             #expect(try await apply("haste", ["--pull"]).hasSuffix("built with haste\n"))
+            #expect(try await mesh.host("mesh", "rm", "shop/*").isSuccess)
+        }
+    }
+
+    /// What buildah keeps is gone with the test.
+    private func storage(_ mesh: Mesh) throws -> [String: String] {
+        let lines = """
+            [storage]
+            driver = "vfs"
+            graphroot = "\(mesh.work)/storage"
+            runroot = "\(mesh.work)/storage-run"
+            """
+        return [
+            "CONTAINERS_STORAGE_CONF": try mesh.write(lines, to: "storage.conf"),
+            "BUILDAH_ISOLATION": "chroot",
+        ]
+    }
+
+    @Test("a project is built as by docker: from another folder, on real base images", arguments: Setting.one)
+    func likeDocker(_ setting: Setting) async throws {
+        try Skip.unlessInstalled("buildah")
+        try await Mesh.with(setting) { mesh in
+            let maker = ImageMaker(mesh: mesh)
+            guard maker.hasIdentities else { try Skip.now("buildah needs subordinate ids") }
+            let (_, registry) = try await Registry(mesh: mesh).start()
+            let layout = try await maker.make("base", ["sh", "cat", "sleep"])
+            try await Registry(mesh: mesh).push(layout, "\(registry)/library/nginx:1")
+            try #require(try await mesh.host("mesh", "image", "import", layout, "imported").isSuccess)
+            let mirror = "[[registry]]\nprefix = \"docker.io\"\nlocation = \"\(registry)\"\ninsecure = true\n"
+            let folder = (mesh.environment["HOME"] ?? "") + "/.config/containers/registries.conf.d"
+            try #require(try await mesh.host("mkdir", "-p", folder).isSuccess)
+            for (name, text) in [
+                folder + "/mirror.conf": mirror, "Dockerfile": "wrong\n", "shop/shared/word": "one\n",
+                "shop/Dockerfile":
+                    "FROM nginx:1\nHEALTHCHECK --interval=1s CMD cat /data/file\nCMD sleep 1000\n",
+                "shop/web/Dockerfile": """
+                ARG BASE=shop-db
+                FROM imported AS first
+                COPY --link --from=shared word /word
+                FROM $BASE
+                COPY --from=first /word /word
+                """,
+                "shop/compose.yaml": """
+                services:
+                  web:
+                    build: {context: web, dockerfile: Dockerfile, additional_contexts: {shared: ./shared}}
+                    depends_on: {db: {condition: service_healthy}}
+                  db: {build: {cache_from: ["app:latest"]}, stop_grace_period: 1s}
+                """,
+            ] { try mesh.write(text, to: name) }
+            let environment = try storage(mesh)
+            func apply() async throws -> String {
+                let applied = try await mesh.host(
+                    "mesh", "apply", "--build", "shop", environment: environment, within: .seconds(240))
+                try #require(applied.isSuccess, "\(applied)")
+                return applied.output
+            }
+            _ = try await apply()
+            #expect(try await mesh.host("mesh", "exec", "web", "cat", "/word").output == "one\n")
+            try mesh.write("two\n", to: "shop/shared/word")
+            #expect(try await apply().contains("shop/db: runs, and nothing changed"))
+            #expect(try await mesh.host("mesh", "exec", "web", "cat", "/word").output == "two\n")
             #expect(try await mesh.host("mesh", "rm", "shop/*").isSuccess)
         }
     }

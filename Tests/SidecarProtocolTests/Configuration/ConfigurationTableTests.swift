@@ -53,9 +53,10 @@ struct ConfigurationTableTests {
         let flags = keys.compactMap(\.flag?.name) + LaunchOption.all.map(\.name)
         #expect(Set(flags).count == flags.count)
         #expect(
-            keys.filter { $0.change == .live }.map(\.name)
+            Set(keys.filter { $0.change == .live }.map(\.name))
                 == [
-                    "serves", "accepts", "calls", "egress", "publish", "publishes", "subscribes", "records",
+                    "names", "serves", "accepts", "calls", "egress", "publish", "publishes", "subscribes",
+                    "records",
                     "otlp",
                 ])
         let old = WorkloadConfiguration(workload: try WorkloadName(namespace: "default", name: "w"))

@@ -1,0 +1,181 @@
+// `network_mode: service:NAME`: services that share a network become the programs of one workload, which is called as the
+// network's owner is.
+
+import Primitives
+import SidecarProtocol
+
+extension ComposeWorkload {
+    /// Each with an image of its own.
+    package var services: [ComposeWorkload] { members.isEmpty ? [self] : members }
+}
+
+extension ComposePlan {
+    static func networkOwner(of service: ComposeValue) -> String? {
+        guard let text = service["network_mode"]?.text, text.hasPrefix("service:") else { return nil }
+        return String(text.dropFirst("service:".count))
+    }
+
+    mutating func joinNetworks() {
+        var moved: [WorkloadName: WorkloadName] = [:]
+        var gone: Set<String> = []
+        for entry in project.services {
+            guard let mode = entry.value["network_mode"], ComposePlan.networkOwner(of: entry.value) != nil,
+                let guest = workloads.first(where: { $0.service == entry.key })
+            else { continue }
+            gone.insert(entry.key)
+            var fate: ComposeKey.Fate
+            do throws(ConfigurationError) {
+                let service = try owner(of: entry, guest)
+                // An owner with a refusal of its own is no workload.
+                guard let index = workloads.firstIndex(where: { $0.service == service }) else { continue }
+                if project.hasNone(entry.key) { continue }
+                fate = try ComposePlan.join(guest, to: &workloads[index])
+                moved[guest.configuration.workload] = workloads[index].configuration.workload
+            } catch { fate = .refused(error.what, fix: error.fix) }
+            let finding = ComposeFinding(
+                file: mode.source.path, line: mode.line, key: "services.\(entry.key).network_mode", fate: fate
+            )
+            if let index = findings.firstIndex(where: { $0.key == finding.key }) {
+                findings[index] = finding
+            } else {
+                findings.append(finding)
+            }
+        }
+        guard !gone.isEmpty else { return }
+        workloads.removeAll { gone.contains($0.service) }
+        for index in workloads.indices { ComposePlan.redirect(&workloads[index], moved) }
+    }
+
+    /// The service at the end of the chain, where the guest can be one of its programs.
+    private func owner(of entry: ComposeValue.Entry, _ guest: ComposeWorkload) throws(ConfigurationError)
+        -> String
+    {
+        var (owner, seen) = (entry, Set([entry.key]))
+        while let name = ComposePlan.networkOwner(of: owner.value) {
+            guard let next = project.services.first(where: { $0.key == name }) else {
+                throw ConfigurationError(
+                    "there is no service \(name), or its profiles aren't chosen", fix: "name one that runs")
+            }
+            guard seen.insert(name).inserted else {
+                throw ConfigurationError(
+                    "\(name) takes its network from itself", fix: "give one of them a network of its own")
+            }
+            owner = next
+        }
+        for key in ["ports", "networks", "hostname", "links", "extra_hosts", "x-mesh"] {
+            guard let value = entry.value[key], !value.entries.isEmpty || !value.items.isEmpty else {
+                continue
+            }
+            throw ConfigurationError(
+                "\(key) belongs to the network, which is \(owner.key)'s", fix: "move it to \(owner.key)")
+        }
+        guard guest.configuration.place.count == .number(1) || project.hasNone(entry.key) else {
+            throw ConfigurationError(
+                "\(entry.key) runs once in each instance of \(owner.key)",
+                fix: "give the number to \(owner.key)")
+        }
+        let awaited = Need(workload: guest.configuration.workload, condition: .completed)
+        for other in workloads where other.services[0].configuration.needs.contains(awaited) {
+            let value = project.root["services"]?[other.service]
+            guard value.flatMap(ComposePlan.networkOwner) != owner.key else { continue }
+            throw ConfigurationError(
+                "\(other.service) waits for the end of \(entry.key), which would be a part of \(owner.key)",
+                fix: "take network_mode out, and call \(owner.key) by its name in place of localhost")
+        }
+        return owner.key
+    }
+
+    private static func join(_ guest: ComposeWorkload, to owner: inout ComposeWorkload)
+        throws(ConfigurationError) -> ComposeKey.Fate
+    {
+        let image = owner.services[0].configuration.image
+        guard !image.name.isEmpty else {
+            throw ConfigurationError(
+                "\(owner.service) runs no image", fix: "call it by its name in place of localhost")
+        }
+        // Its guests count on the tunnel, and their traffic would silently pass it by.
+        guard !image.volumes.contains(where: { $0.target == "/dev/net/tun" }),
+            !image.capabilities.contains(where: { $0.hasSuffix("NET_ADMIN") && !$0.hasPrefix("-") })
+        else {
+            throw ConfigurationError(
+                "\(owner.service) can't change the network, so traffic of \(guest.service) would not pass through its tunnel",
+                fix: "run the VPN on the host; or take NET_ADMIN and /dev/net/tun out, if there is no tunnel")
+        }
+        var joined = owner
+        if joined.members.isEmpty {
+            joined.members = [owner]
+            var program = try program(of: owner)
+            // The workload's check is its first program's.
+            program.health = nil
+            (joined.configuration.programs, joined.configuration.command) = ([program], [])
+            (joined.configuration.image, joined.configuration.user, joined.build) = (
+                ImageSettings(), .automatic, nil
+            )
+            joined.configuration.image.hostName = image.hostName
+        }
+        let (own, other) = (joined.configuration, guest.configuration)
+        let program = try program(of: guest)
+        joined.members.append(guest)
+        joined.configuration.programs.append(program)
+        joined.configuration.limits = ResourceLimits(together: [own.limits, other.limits])
+        joined.configuration.place.reserve.memory += other.place.reserve.memory
+        joined.configuration.place.reserve.processors += other.place.reserve.processors
+        joined.configuration.place.conditions += other.place.conditions.filter {
+            !own.place.conditions.contains($0)
+        }
+        joined.configuration.needs += other.needs
+        // Each program is started again by its own rule; this one is for the end of all.
+        if own.restart != other.restart {
+            joined.configuration.restart = [own.restart, other.restart].contains(.always) ? .always : .never
+        }
+        joined.patience = [joined.patience, guest.patience].compactMap { $0 }.max()
+        joined.limits += guest.limits.filter { limit in
+            !owner.limits.contains { $0.resource == limit.resource }
+        }
+        (joined.hostPaths, joined.files) = (joined.hostPaths + guest.hostPaths, joined.files + guest.files)
+        joined.grantedPaths += guest.grantedPaths
+        if let contradiction = joined.configuration.contradictions().first { throw contradiction.error }
+        owner = joined
+        let isEarly = other.needs.contains(Need(workload: own.workload, condition: .healthy))
+        return .otherwise(
+            "it is the program \(program.name) of \(own.workload): both are changed together, and share their limits and their log"
+                + (isEarly ? "; it starts once \(owner.service) has started, healthy or not" : ""))
+    }
+
+    private static func program(of service: ComposeWorkload) throws(ConfigurationError) -> WorkloadProgram {
+        let own = service.configuration
+        var program = WorkloadProgram(
+            name: try ConfigurationGrammar.programName(own.workload.name), command: own.command)
+        (program.image, program.user, program.restart, program.health) = (
+            own.image, own.user, own.restart, own.health
+        )
+        program.environment = own.image.environment
+        program.folder = own.image.folder.isEmpty ? nil : own.image.folder
+        (program.image.environment, program.image.folder, program.image.hostName) = ([], "", "")
+        return program
+    }
+
+    /// Needs of a guest become needs of its workload, and inside that the order of its programs.
+    private static func redirect(_ workload: inout ComposeWorkload, _ moved: [WorkloadName: WorkloadName]) {
+        var configuration = workload.configuration
+        defer { workload.configuration = configuration }
+        // The owner never waits for a guest: docker refuses that as a circle.
+        for (index, member) in workload.members.enumerated().dropFirst() {
+            let inner = member.configuration.needs.filter { moved[$0.workload] == configuration.workload }
+            configuration.programs[index].needs =
+                [.init(name: configuration.programs[0].name, isCompleted: false)]
+                + inner.map { .init(name: $0.workload.name, isCompleted: $0.condition == .completed) }
+        }
+        var needs: [Need] = []
+        for need in configuration.needs {
+            let target = moved[need.workload] ?? need.workload
+            guard target != configuration.workload else { continue }
+            if let index = needs.firstIndex(where: { $0.workload == target }) {
+                if need.condition != .started { needs[index].condition = need.condition }
+            } else {
+                needs.append(Need(workload: target, condition: need.condition))
+            }
+        }
+        configuration.needs = needs
+    }
+}

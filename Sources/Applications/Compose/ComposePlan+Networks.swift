@@ -1,0 +1,62 @@
+// The networks of services, as other projects and `mesh run` meet them.
+
+import Primitives
+import SidecarProtocol
+
+extension ComposePlan {
+    /// The profiles that a service needs to be a part of the project; empty where it is one.
+    package func missingProfiles(of service: String) -> [String] {
+        let entry = project.root["services"]?.entries.first {
+            $0.key == service || "\(namespace)/\(ProgramName.label($0.key))" == service
+        }
+        guard let entry, !project.isChosen(entry) else { return [] }
+        return entry.value["profiles"]?.items.compactMap(\.text) ?? []
+    }
+
+    /// Services whose profiles aren't chosen, by the networks in which `mesh run` may start them.
+    package var dormantServices: [String: [WorkloadName]] {
+        var found: [String: [WorkloadName]] = [:]
+        let declared = declaredNetworks
+        for entry in project.root["services"]?.entries ?? [] where !project.isChosen(entry) {
+            guard let name = try? WorkloadName(namespace: namespace, name: ProgramName.label(entry.key))
+            else { continue }
+            for membership in memberships(of: entry, declared) {
+                found[membership.network, default: []].append(name)
+            }
+        }
+        return found
+    }
+
+    mutating func noteNetworks() {
+        let (services, declared) = (
+            Dictionary(project.services.map { ($0.key, $0) }) { $1 }, declaredNetworks
+        )
+        for index in workloads.indices {
+            workloads[index].networks =
+                services[workloads[index].service].map { memberships(of: $0, declared) } ?? []
+        }
+    }
+
+    private var declaredNetworks: [String: ComposeValue] {
+        Dictionary((project.root["networks"]?.entries ?? []).map { ($0.key, $0.value) }) { $1 }
+    }
+
+    private func memberships(of service: ComposeValue.Entry, _ declared: [String: ComposeValue])
+        -> [NetworkMembership]
+    {
+        let value = service.value
+        return ((try? ComposeNames.networks(of: value)) ?? []).map { key in
+            let external = declared[key]?["external"]
+            let isExternal = external?.entries.isEmpty == false || (try? external?.flag("external")) == true
+            let name = declared[key]?["name"]?.text ?? external?["name"]?.text ?? (isExternal ? key : nil)
+            var membership = NetworkMembership(
+                network: name ?? "\(project.name.lowercased())_\(key)", isNamed: name != nil,
+                aliases: [service.key] + ["container_name", "hostname"].compactMap { value[$0]?.text }
+                    + (value["networks"]?[key]?["aliases"]?.items.compactMap(\.text) ?? []))
+            (membership.calls, membership.accepts) = (
+                value["x-mesh"]?["calls"] == nil, value["x-mesh"]?["accepts"] == nil
+            )
+            return membership
+        }
+    }
+}

@@ -1,0 +1,94 @@
+// `build:`, in the terms of buildah. All paths become whole ones, since buildah sees others from its caller's folder.
+
+import Primitives
+import SidecarProtocol
+
+extension ComposeService {
+    mutating func readBuild(_ value: ComposeValue) throws(FileNote) {
+        let given = value.entries.isEmpty && value.text != nil ? value : value["context"]
+        if case .list = value.content { _ = try value.string("build") }
+        let context = try given?.string("context") ?? "."
+        var build = ComposeBuild(context: place(context, from: (given ?? value).source))
+        build.line = value.line
+        if configuration.image.name.isEmpty {
+            configuration.image.name = ComposeBuild.imageName(of: configuration.workload)
+        }
+        if let file = try value["dockerfile"]?.string("dockerfile"), !file.isEmpty {
+            build.dockerfile =
+                build.isLocal
+                ? ComposeSource(path: "", folder: build.context).whole(file, home: surroundings.home) : file
+        }
+        build.inline = try value["dockerfile_inline"]?.string("dockerfile_inline")
+        build.target = try value["target"]?.string("target") ?? ""
+        build.pulls = try value["pull"]?.flag("pull") == true
+        for entry in try value["args"]?.pairs() ?? [] {
+            build.arguments[entry.key] = entry.value.text ?? project.variables[entry.key]
+        }
+        build.options = try buildOptions(value)
+        try readBuildContexts(value, &build)
+        try readBuildSecrets(value, &build)
+        workload.build = build
+    }
+
+    /// An address stays as it is.
+    private func place(_ text: String, from source: ComposeSource) -> String {
+        text.contains("://") || text.hasPrefix("git@") ? text : source.whole(text, home: surroundings.home)
+    }
+
+    private func buildOptions(_ value: ComposeValue) throws(FileNote) -> [String] {
+        var options: [String] = []
+        for (key, option) in [("network", "--network"), ("shm_size", "--shm-size")] {
+            if let text = try value[key]?.string(key), text != "default" { options += [option, text] }
+        }
+        if try value["no_cache"]?.flag("no_cache") == true { options.append("--no-cache") }
+        for (key, option, joint) in [("labels", "--label", "="), ("extra_hosts", "--add-host", ":")] {
+            for entry in try value[key]?.pairs(separators: key == "extra_hosts" ? "=:" : "=") ?? [] {
+                options += [option, entry.value.text.map { entry.key + joint + $0 } ?? entry.key]
+            }
+        }
+        for entry in try value["ssh"]?.pairs() ?? [] {
+            let path = entry.value.text.map { "=" + place($0, from: entry.value.source) }
+            options += ["--ssh", entry.key + (path ?? "")]
+        }
+        for text in try value["tags"]?.strings("tags") ?? [] { options += ["--tag", text] }
+        for key in ["cache_from", "cache_to", "platforms"] { _ = try value[key]?.strings(key) }
+        for entry in value["ulimits"]?.entries ?? [] {
+            let limit =
+                entry.value.text
+                ?? ["soft", "hard"].compactMap { entry.value[$0]?.text }.joined(separator: ":")
+            options += ["--ulimit", "\(entry.key)=\(limit)"]
+        }
+        return options
+    }
+
+    private func readBuildContexts(_ value: ComposeValue, _ build: inout ComposeBuild) throws(FileNote) {
+        for entry in try value["additional_contexts"]?.pairs() ?? [] {
+            let text = try entry.value.string(entry.key)
+            if text.hasPrefix("docker-image://") {
+                build.images[entry.key] = String(text.dropFirst("docker-image://".count))
+            } else if text.hasPrefix("service:") {
+                let service = String(text.dropFirst("service:".count))
+                guard let other = names.workloads[service] else {
+                    throw entry.value.note("there is no service \(service)", fix: "name one of this file")
+                }
+                build.images[entry.key] =
+                    project.root["services"]?[service]?["image"]?.text ?? ComposeBuild.imageName(of: other)
+            } else {
+                build.folders[entry.key] = place(text, from: entry.value.source)
+            }
+        }
+    }
+
+    private func readBuildSecrets(_ value: ComposeValue, _ build: inout ComposeBuild) throws(FileNote) {
+        for item in value["secrets"]?.items ?? [] {
+            let name = try (item["source"] ?? item).string("secrets")
+            guard let entry = project.root["secrets"]?.entries.first(where: { $0.key == name }) else {
+                throw item.note("\(name) isn't below secrets:", fix: "add \"\(name): {file: …}\" there")
+            }
+            build.secrets[item["target"]?.text ?? name] =
+                if let file = entry.value["file"] {
+                    .copy(file.source.whole(try file.string("file"), home: surroundings.home))
+                } else { .text(try content(of: entry)) }
+        }
+    }
+}

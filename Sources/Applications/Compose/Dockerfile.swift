@@ -1,0 +1,92 @@
+// As much of a Dockerfile as mesh has to know before buildah reads it: the images that it begins with. Pure.
+
+package struct Dockerfile {
+    /// Images that `FROM` and `COPY --from` name: as they are written, and with the values of their variables.
+    package private(set) var images: [(written: String, name: String)] = []
+    /// The line of the first here-document (`RUN <<EOF`), which buildah reads from 1.33 on.
+    package private(set) var hereDocumentLine: Int?
+    /// Without `--link`, which only makes docker's cache better and which buildah refuses.
+    package private(set) var text = ""
+    /// `base` is the image that it goes back to, through other stages.
+    private var stages: [(name: String, base: String, setsHealth: Bool)] = []
+    private var variables: [String: String] = [:]
+
+    /// - Parameter arguments: the build's own values for `ARG`.
+    package init(_ bytes: [UInt8], arguments: [String: String]) {
+        var (instruction, first) = ([String](), 1)
+        let body = bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? bytes.dropFirst(3) : bytes[...]
+        for (index, piece) in body.split(separator: 10, omittingEmptySubsequences: false).enumerated() {
+            var line = String(decoding: piece.last == 13 ? piece.dropLast() : piece, as: UTF8.self)
+            var words = line.split(whereSeparator: \.isWhitespace).map(String.init)
+            defer { text += line + "\n" }
+            guard let word = words.first, !word.hasPrefix("#") else { continue }
+            if instruction.isEmpty { first = index + 1 }
+            if instruction.isEmpty, ["COPY", "ADD"].contains(word.uppercased()),
+                let flag = words.dropFirst().prefix(while: { $0.hasPrefix("--") }).first(where: {
+                    $0 == "--link" || $0.hasPrefix("--link=")
+                }), let place = line.indices.first(where: { line[$0...].hasPrefix(flag) })
+            {
+                line = String(line[..<place] + line[place...].dropFirst(flag.count))
+            }
+            let goesOn = words[words.count - 1].hasSuffix("\\")
+            if goesOn { words[words.count - 1].removeLast() }
+            instruction += words.filter { !$0.isEmpty }
+            guard !goesOn else { continue }
+            read(instruction, at: first, arguments)
+            instruction = []
+        }
+    }
+
+    /// The image whose health check a stage inherits; nil where the Dockerfile has its own word on that.
+    ///
+    /// - Parameter target: empty for the last stage.
+    package func healthSource(of target: String) -> String? {
+        let stage = target.isEmpty ? stages.last : stages.first { $0.name == target.lowercased() }
+        return stage.flatMap { $0.setsHealth ? nil : $0.base }
+    }
+
+    private mutating func read(_ words: [String], at line: Int, _ arguments: [String: String]) {
+        let rest = Array(words.dropFirst().drop { $0.hasPrefix("--") })
+        let verb = words.first?.uppercased() ?? ""
+        switch verb {
+        case "ARG" where stages.isEmpty:
+            for word in rest {
+                let name = String(word.prefix { $0 != "=" })
+                let usual = word.dropFirst(name.count + 1).filter { $0 != "\"" && $0 != "'" }
+                variables[name] = arguments[name] ?? expanded(String(usual))
+            }
+        case "FROM" where !rest.isEmpty:
+            let (base, name) = (expanded(rest[0]), rest.count > 2 ? rest[2].lowercased() : "")
+            let parent = stages.first { $0.name == base.lowercased() }
+            if parent == nil, base != "scratch" { images.append((rest[0], base)) }
+            stages.append((name, parent?.base ?? base, parent?.setsHealth ?? false))
+        case "HEALTHCHECK" where !stages.isEmpty: stages[stages.count - 1].setsHealth = true
+        case "COPY", "RUN":
+            if hereDocumentLine == nil, rest.contains(where: { $0.hasPrefix("<<") && !$0.hasPrefix("<<<") }) {
+                hereDocumentLine = line
+            }
+            guard verb == "COPY", let flag = words.first(where: { $0.hasPrefix("--from=") }) else { return }
+            let source = String(flag.dropFirst("--from=".count))
+            if Int(source) == nil, !stages.contains(where: { $0.name == source.lowercased() }) {
+                images.append((source, expanded(source)))
+            }
+        default: break
+        }
+    }
+
+    /// `$NAME`, `${NAME}` and `${NAME:-usual}`. No image's name is as long as the limit.
+    private func expanded(_ text: String) -> String {
+        var (done, rest) = ("", text[...])
+        while let sign = rest.firstIndex(of: "$"), done.utf8.count < 1_024 {
+            done += rest[..<sign]
+            rest = rest[sign...].dropFirst()
+            let isBraced = rest.hasPrefix("{")
+            let inner = isBraced ? rest.dropFirst().prefix { $0 != "}" } : rest
+            let name = inner.prefix { $0.isLetter || $0.isNumber || $0 == "_" }
+            let (value, tail) = (variables[String(name)] ?? "", inner.dropFirst(name.count))
+            done += isBraced && value.isEmpty && tail.hasPrefix(":-") ? String(tail.dropFirst(2)) : value
+            rest = rest.dropFirst(isBraced ? inner.count + 2 : name.count)
+        }
+        return done + rest
+    }
+}
