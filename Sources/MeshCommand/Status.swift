@@ -6,7 +6,8 @@ struct Status: Verb {
     static let configuration = CommandConfiguration(
         abstract: "Show the workloads that run here, and how they are.",
         discussion: """
-            Of a strong state that doesn't answer it says why, and what to do.
+            Of a strong state that doesn't answer it says why, and what to do. A workload that doesn't run here is looked for on \
+            the other hosts of the domain.
 
             Exit codes: 0 all that run are ready; 1 one isn't, doesn't answer, or none has the name given.
             """)
@@ -16,21 +17,19 @@ struct Status: Verb {
         completion: .workloads)
     var workload: String?
 
+    @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
         let paths = options.place.paths
+        if let answer = try elsewhere(paths) { return answer }
         let instances =
             try workload.map { (name) throws(Complaint) in try Instance.named(name, in: paths) }
             ?? Instance.all(in: paths)
         let exitCode: Int32 = instances.allSatisfy(\.isReady) ? 0 : 1
         let host = HostFigures(paths)
-        let programs = instances.map { ProgramFigures($0, host) }
         if options.json {
-            let list = JSON.list(
-                zip(instances, programs).map {
-                    $1.isKnown ? $0.asJSON.adding(["program": $1.json]) : $0.asJSON
-                })
+            let list = Status.json(instances, host)
             return Answer(text: "\(JSON.object(["instances": list]))\n", exitCode: exitCode)
         }
         guard !instances.isEmpty else {
@@ -38,11 +37,45 @@ struct Status: Verb {
                 text: "No workload runs in \(paths.runtime). Start one with mesh-launch.\n"
                     + host.troubleLines)
         }
-        var text = Status.table(instances, programs) + (workload == nil ? host.troubleLines : "")
-        text += instances.filter { $0.stateTrouble?.stops == true || workload != nil }.map(\.toldTrouble)
-            .joined()
-        if workload != nil { text += zip(instances, programs).map(Status.details).joined() }
-        return Answer(text: text, exitCode: exitCode)
+        return Answer(text: Status.text(instances, host, isDetailed: workload != nil), exitCode: exitCode)
+    }
+
+    /// Nil where the answer is this host's.
+    private func elsewhere(_ paths: MeshPaths) throws -> Answer? {
+        guard hosts.host != nil || workload.map({ (try? Instance.named($0, in: paths)) == nil }) == true
+        else { return nil }
+        var view = try DomainView(hosts, paths, about: workload)
+        let reports = try view.gatherOthers(HostQuery(kind: .status, name: workload)).filter {
+            !$0.report["instances"].list.isEmpty
+        }
+        guard !reports.isEmpty else {
+            view.tellWarning()
+            if view.includesOwn { return nil }
+            throw Complaint("\(hosts.host ?? "") shows no such instance", fix: "see mesh ps")
+        }
+        let list = JSON.list(
+            reports.flatMap { host, report in report["instances"].list.map { $0.from(host) } })
+        let texts = reports.map { Table.visibleLines("On \($0.host):\n\($0.report["text"].text ?? "")") }
+        return view.completing(
+            Answer(
+                text: options.json ? "\(JSON.object(["instances": list]))\n" : texts.joined(separator: "\n"),
+                exitCode: reports.allSatisfy { $0.report["ready"].bool == true } ? 0 : 1))
+    }
+
+    static func json(_ instances: [Instance], _ host: HostFigures) -> JSON {
+        .list(
+            instances.map { instance in
+                let program = ProgramFigures(instance, host)
+                return program.isKnown ? instance.asJSON.adding(["program": program.json]) : instance.asJSON
+            })
+    }
+
+    static func text(_ instances: [Instance], _ host: HostFigures, isDetailed: Bool) -> String {
+        let programs = instances.map { ProgramFigures($0, host) }
+        let troubled = instances.filter { $0.stateTrouble?.stops == true || isDetailed }
+        return Status.table(instances, programs) + (isDetailed ? "" : host.troubleLines)
+            + troubled.map(\.toldTrouble).joined()
+            + (isDetailed ? zip(instances, programs).map(Status.details).joined() : "")
     }
 
     private static func table(_ instances: [Instance], _ programs: [ProgramFigures]) -> String {

@@ -16,6 +16,8 @@ extension HostSheet {
         package var volumeRecords: [VolumeRecord] = []
         /// Whether it can send and keep copies of volumes; hosts of earlier releases can't.
         package var copiesVolumes = false
+        /// In the order of their slots. Nil on hosts of earlier releases, which answer no queries of other hosts either.
+        package var instances: [InstanceStatus]?
         /// Its part in the lease of each workload with `takeover`.
         package var leases: [WorkloadName: LeaseStatus] = [:]
         package var pressure: HostPressure?
@@ -45,6 +47,7 @@ extension HostSheet {
             static let volumeTimes: UInt64 = 80
             static let operates: UInt64 = 82
             static let own: UInt64 = 84
+            static let instances: UInt64 = 180
             static let volumeRecords: UInt64 = 120
             static let leases: UInt64 = 160
             static let pressure: UInt64 = 140
@@ -54,6 +57,7 @@ extension HostSheet {
         /// Passed over by hosts that don't know them.
         static let keys: Set<UInt64> = [
             Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords, Key.pressure, Key.ports, Key.leases,
+            Key.instances,
         ]
 
         func write(into fields: inout CBORFields) {
@@ -63,6 +67,7 @@ extension HostSheet {
                         .array([.text($0.key), .unsigned($0.value)])
                     })
             }
+            fields[Key.instances] = instances.map { .array($0.map(\.item)) }
             if copiesVolumes { fields[Key.volumeRecords] = .array(volumeRecords.map(\.item)) }
             if !leases.isEmpty {
                 fields[Key.leases] = .array(
@@ -86,6 +91,9 @@ extension HostSheet {
             }
             pressure = fields[Key.pressure].flatMap(HostPressure.init)
             ports = fields[Key.ports].map(GatewayPort.list)
+            if case .array(let items)? = fields[Key.instances] {
+                instances = items.compactMap(InstanceStatus.init)
+            }
             copiesVolumes = fields[Key.volumeRecords] != nil
             for item in try Details.items(Key.volumeRecords, fields) {
                 volumeRecords.append(try VolumeRecord(item))

@@ -116,7 +116,8 @@ package final class NodeClient {
         case .reach(.fetch(let number, let places)): report(.callWaits(number, at: places))
         case .reach(.detours(let places, let isOpen)): report(.detours(places, isOpen: isOpen))
         case .trust(let sequence): report(.trust(sequence: sequence))
-        case .manager, .status, .hosts, .probe, .probed, .renewal, .renewed, .reach, .news, .unknown: break
+        case .clock, .manager, .status, .hosts, .probe, .probed, .renewal, .renewed, .reach, .news, .unknown:
+            break
         }
     }
 

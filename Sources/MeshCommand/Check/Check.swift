@@ -19,6 +19,7 @@ struct Check: Verb {
         if let limits = HostLimits.survey() { findings.append(limits.finding) }
         findings += PlaceChecks.findings(paths)
         findings += ReachChecks.findings(paths)
+        findings += ClockChecks.findings(paths)
         findings += OperatingHosts.findings(paths)
         findings += InstanceChecks.findings(paths)
         findings += VolumeChecks.findings(paths)

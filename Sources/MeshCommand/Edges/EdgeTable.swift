@@ -144,9 +144,60 @@ struct EdgeTable {
     }
 
     /// Stops at the end of the scale.
-    private static func sum(_ left: Int, _ right: Int) -> Int {
+    fileprivate static func sum(_ left: Int, _ right: Int) -> Int {
         let (sum, over) = left.addingReportingOverflow(right)
         return over ? Int.max : sum
+    }
+}
+
+// MARK: - The tables of several hosts
+
+extension EdgeTable {
+    var report: JSON {
+        func numbers(_ tally: Edge.Tally) -> JSON {
+            .list(Edge.Tally.counts.map { .number(tally[keyPath: $0]) })
+        }
+        let list = edges.map { edge in
+            JSON.object([
+                "from": .text(edge.source), "to": .text(edge.destination), "outside": .bool(edge.isOutside),
+                "port": .number(edge.port), "protocol": .text(edge.flowProtocol), "last": .text(edge.last),
+                "caller": numbers(edge.atCaller), "callee": numbers(edge.atCallee),
+            ])
+        }
+        return .object(["edges": .list(list), "omitted": .number(omitted), "unreadable": .number(unreadable)])
+    }
+
+    /// Adds one host's table to a table that has only such.
+    mutating func add(report: JSON) {
+        omitted = EdgeTable.sum(omitted, report["omitted"].integer ?? 0)
+        unreadable = EdgeTable.sum(unreadable, report["unreadable"].integer ?? 0)
+        for told in report["edges"].list {
+            let key = Key(bytes: JSON.list([told["from"], told["to"], told["port"], told["protocol"]]).bytes)
+            let place = places[key] ?? edges.count
+            if place == edges.count {
+                places[key] = place
+                edges.append(
+                    Edge(
+                        source: told["from"].text ?? "", destination: told["to"].text ?? "",
+                        isOutside: told["outside"].bool == true, port: told["port"].integer ?? 0,
+                        flowProtocol: told["protocol"].text ?? ""))
+            }
+            edges[place].last = max(edges[place].last, told["last"].text ?? "")
+            edges[place].atCaller.add(told["caller"].list)
+            edges[place].atCallee.add(told["callee"].list)
+        }
+    }
+}
+
+extension Edge.Tally {
+    fileprivate static var counts: [WritableKeyPath<Edge.Tally, Int>] {
+        [\.opened, \.closed, \.live, \.refused, \.denied, \.toCallee, \.toCaller]
+    }
+
+    fileprivate mutating func add(_ numbers: [JSON]) {
+        for (count, number) in zip(Edge.Tally.counts, numbers) {
+            self[keyPath: count] = EdgeTable.sum(self[keyPath: count], max(0, number.integer ?? 0))
+        }
     }
 }
 

@@ -4,10 +4,10 @@ struct Edges: Verb {
     static let configuration = CommandConfiguration(
         abstract: "Show who talks to whom: callers, callees, ports, flows, bytes, refusals.",
         discussion: """
-            From all records files that you can read, and from the sidecars that run. What records no longer \
+            From all records files that you can read, and from the sidecars that run, in a domain on all hosts. What records no longer \
             hold isn't counted. A flow that both ends tell is counted once.
 
-            Exit codes: 0 shown, also where there is nothing; 1 some records can't be read, and the rest is \
+            Exit codes: 0 shown, also where there is nothing; 1 some records can't be read or a host doesn't answer, and the rest is \
             shown.
             """)
 
@@ -28,6 +28,7 @@ struct Edges: Verb {
     @OptionGroup var subject: SubjectOptions
 
     @OptionGroup var records: RecordsOptions
+    @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
     private var workload: String? { subject.workload }
@@ -40,10 +41,13 @@ struct Edges: Verb {
 
     func answer() throws -> Answer {
         var table = EdgeTable()
-        let unread = records.files(options.place.paths).forEachLine { _, line in table.add(line) }
-        for (_, flow) in Flow.live(of: try Instance.all(in: options.place.paths)) {
-            Array(flow.json.description.utf8).withUnsafeBytes { table.add($0, isLive: true) }
-        }
+        let own = HostReports(paths: options.place.paths)
+        var view = try DomainView(hosts, own.paths, about: workload) { own.knows(workload ?? "") }
+        let files = records.files(own.paths).filter { own.isShown($0.workload, named: false) }
+        var reports = view.includesOwn ? [try own.edges(in: files)] : []
+        reports += try view.gatherOthers(HostQuery(kind: .edges)).map(\.report)
+        for report in reports { table.add(report: report) }
+        let unread = reports.flatMap { $0["unread"].list.compactMap(\.text) }
         let edges = table.sorted.filter { edge in
             workload.map { Edges.isCalled(edge.source, $0) || Edges.isCalled(edge.destination, $0) } ?? true
         }
@@ -59,12 +63,10 @@ struct Edges: Verb {
             warning +=
                 "mesh: \(table.omitted) records of more than \(EdgeTable.edgesMaximum) edges aren't shown\n"
         }
-        return Answer(
-            text: text(edges, table), exitCode: unread.isEmpty ? 0 : 1, warning: Edges.visibleLines(warning))
-    }
-
-    private static func visibleLines(_ text: String) -> String {
-        text.split(separator: "\n").map { Table.visible(String($0)) + "\n" }.joined()
+        return view.completing(
+            Answer(
+                text: text(edges, table), exitCode: unread.isEmpty ? 0 : 1,
+                warning: Table.visibleLines(warning)))
     }
 
     private static func isCalled(_ identity: String, _ name: String) -> Bool {

@@ -2,13 +2,15 @@ import ArgumentParser
 import CLinuxShims
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct Exec: ParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Run a further program inside a running workload.",
         discussion: """
             It is in the workload's network, sees the workload's files, and has its user and its variables. Signals that \
-            this command gets are the program's. mesh exec -it NAME bash is a shell there.
+            this command gets are the program's. mesh exec -it NAME bash is a shell there. A workload that doesn't run here is looked for on \
+            the other hosts of the domain.
 
             Exit codes: the program's own, or it ends by the program's signal; 125 mesh failed; 126 the program can't be \
             executed; 127 it isn't found.
@@ -35,6 +37,7 @@ struct Exec: ParsableCommand {
         help: "Of a workload with several programs: run it in the files of this one.")
     var program: String?
 
+    @OptionGroup var hosts: ViewOptions
     @OptionGroup var place: PlaceOptions
 
     @Argument(
@@ -69,9 +72,13 @@ struct Exec: ParsableCommand {
             if variable.contains("=") { return Array(variable.utf8) }
             return getenv(variable).map { Array("\(variable)=\(String(cString: $0))".utf8) }
         }
+        order.environment += Exec.passedVariables()
         do {
             if interactive, tty, isatty(STDIN_FILENO) == 0 {
                 throw Complaint("standard input is no terminal", fix: "leave -t out, and keep -i")
+            }
+            if let target = try ProgramTarget(toEnter: workload, hosts, place.paths) {
+                try RemoteProgram.run(.exec, order, isInteractive: interactive, at: target, place.paths)
             }
             let socket = try OrdersSocket(of: workload, in: place.paths)
             var program = try OrderedRun(order, isInteractive: interactive, at: socket)
@@ -84,6 +91,17 @@ struct Exec: ParsableCommand {
     }
 
     static let ownFailure: Int32 = 125
+    /// Names the descriptor of an order from another host (`ProgramServer`).
+    static let orderVariable = "MESH_EXEC_ORDER"
+
+    private static func passedVariables() -> [[UInt8]] {
+        guard let file = getenv(orderVariable).flatMap({ Int32(String(cString: $0)) }),
+            lseek(file, 0, SEEK_SET) == 0
+        else { return [] }
+        defer { close(file) }
+        return FileBytes.read(file, upTo: 8 << 20).flatMap { try? ProgramOrder(canonical: $0) }?.environment
+            ?? []
+    }
 
     /// Byte for byte, as they stand at the end of the command line.
     private var words: [[UInt8]] {

@@ -34,7 +34,7 @@ struct ProgramStreams {
         if isInteractive {
             program[0] = STDIN_FILENO
             if !ProgramStreams.isHandedOn(STDIN_FILENO) {
-                let (reading, writing) = try pipe()
+                let (reading, writing) = try ProgramStreams.pipe(owner: owner)
                 program[0] = reading
                 made.append(reading)
                 _ = fcntl(writing, F_SETFL, O_NONBLOCK)
@@ -44,7 +44,7 @@ struct ProgramStreams {
         for stream in [STDOUT_FILENO, STDERR_FILENO] {
             program[Int(stream)] = stream
             guard !ProgramStreams.isHandedOn(stream) else { continue }
-            let (reading, writing) = try pipe()
+            let (reading, writing) = try ProgramStreams.pipe(owner: owner)
             program[Int(stream)] = writing
             made.append(writing)
             _ = fcntl(reading, F_SETFL, O_NONBLOCK)
@@ -66,7 +66,8 @@ struct ProgramStreams {
         }
     }
 
-    private func pipe() throws(Complaint) -> (Int32, Int32) {
+    /// Its reading and its writing end.
+    static func pipe(owner: UInt32) throws(Complaint) -> (Int32, Int32) {
         var ends: [Int32] = [-1, -1]
         guard mesh_pipe(&ends) == 0 else {
             throw Complaint("no pipe can be had: \(errorText(errno))", fix: "raise the limit of open files")

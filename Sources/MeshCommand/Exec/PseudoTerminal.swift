@@ -20,6 +20,11 @@ struct PseudoTerminal {
         if geteuid() == 0 { fchown(programs, owner, .max) }
     }
 
+    func resize(to size: winsize) {
+        var size = size
+        _ = ioctl(own, UInt(TIOCSWINSZ), &size)
+    }
+
     private static let setLock: UInt = 0x4004_5431
     private static let getNumber: UInt = 0x8004_5430
 
@@ -31,11 +36,12 @@ struct PseudoTerminal {
 /// The terminal that the command was started at: while a program has one of its own it only passes keys on.
 struct CallersTerminal {
     private let descriptor: Int32
-    private let programs: PseudoTerminal
+    /// Nil where the program runs on another host.
+    private let programs: PseudoTerminal?
     private let mode: termios
 
     /// Nil where the command has none.
-    init?(of programs: PseudoTerminal) {
+    init?(of programs: PseudoTerminal?) {
         var mode = termios()
         guard
             let descriptor = [STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO].first(where: { isatty($0) == 1 }),
@@ -58,9 +64,10 @@ struct CallersTerminal {
         tcsetattr(descriptor, TCSADRAIN, &mode)
     }
 
-    func passSize() {
+    var size: winsize? {
         var size = winsize()
-        guard ioctl(descriptor, UInt(TIOCGWINSZ), &size) == 0 else { return }
-        _ = ioctl(programs.own, UInt(TIOCSWINSZ), &size)
+        return ioctl(descriptor, UInt(TIOCGWINSZ), &size) == 0 ? size : nil
     }
+
+    func passSize() { if let size { programs?.resize(to: size) } }
 }

@@ -9,9 +9,10 @@ struct Explain: Verb {
         discussion: """
             Both running sidecars are asked what they decide by (calls and egress of FROM, serves and accepts of \
             TO, certificates of both, and the signed policy that they state), and the sidecar's own code decides. \
-            Nothing is dialled.
+            Nothing is dialled. Ends on other hosts of the domain are asked there, and a caller that has ended is judged \
+            by the lines that it had last.
 
-            Exit codes: 0 allowed; 3 denied; 1 not known, since an end isn't running here or can't be asked, and \
+            Exit codes: 0 allowed; 3 denied; 1 not known, since an end isn't running or can't be asked, and \
             what is known doesn't deny it.
 
             Of channels it says who may hear a message: mesh explain shop channel:orders.new, or \
@@ -28,15 +29,19 @@ struct Explain: Verb {
             valueName: "to:port"))
     var to: String
 
+    @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
         let all = try Instance.all(in: options.place.paths)
         let callers = all.filter { $0.isCalled(from) }
-        let caller = try Explain.name(from, callers)
-        let destination = try Destination(parsing: to, namespace: caller.namespace)
         let policy = try HeldPolicy.compiled(options.place.paths)
-        let own = Explain.ends(callers, policy)
+        var others = OtherEnds(hosts, options.place.paths, policy)
+        var own = Explain.ends(callers, policy)
+        if callers.isEmpty { own.known = try others.callers(from) }
+        let caller = try Explain.name(
+            from, callers.map(\.workload) + own.known.map { "\($0.end.configuration.workload)" })
+        let destination = try Destination(parsing: to, namespace: caller.namespace)
         var explanation: Explanation
         switch destination {
         case .channel(let channel, let subscriber):
@@ -51,7 +56,9 @@ struct Explain: Verb {
         case .workload(let callee, let port) where caller == PolicySubject.outside?.workload:
             explanation = Explain.outside(caller, to: callee, port, all, policy)
         case .workload(let callee, let port):
-            let theirs = Explain.ends(all.filter { $0.workload == callee.description }, policy)
+            var theirs = Explain.ends(all.filter { $0.workload == callee.description }, policy)
+            if theirs.known.isEmpty { theirs.known = try others.running(callee.description) }
+            own.known = own.known.map { $0.standing(beside: theirs.known.first) }
             explanation = Explanation(
                 from: caller, own.known, to: callee, theirs.known, port: port, at: Explain.now)
             if !theirs.known.isEmpty { explanation.add(silent: theirs.silent) }
@@ -61,12 +68,13 @@ struct Explain: Verb {
         }
         if !own.known.isEmpty { explanation.add(silent: own.silent) }
         return Answer(
-            text: options.json ? "\(explanation.json)\n" : explanation.text, exitCode: explanation.exitCode)
+            text: options.json ? "\(explanation.json)\n" : explanation.text, exitCode: explanation.exitCode,
+            warning: others.warning)
     }
 
     /// The workload that `text` means: of the instances that it names, or as it is spelled.
-    private static func name(_ text: String, _ instances: [Instance]) throws(Complaint) -> WorkloadName {
-        let names = Set(instances.map(\.workload)).sorted()
+    private static func name(_ text: String, _ found: [String]) throws(Complaint) -> WorkloadName {
+        let names = Set(found).sorted()
         guard names.count <= 1 else {
             throw Complaint(
                 "\"\(text)\" means several workloads", fix: "use one of: \(names.joined(separator: ", "))")
@@ -78,22 +86,22 @@ struct Explain: Verb {
     static func ends(
         _ instances: [Instance], _ policy: CompiledPolicy?
     ) -> (known: [ExplainedEnd], silent: [String]) {
-        let subjects = PolicySubjects(instances)
-        let answers = AdminClient.ask(instances.map { ($0.socket, .get("/config")) })
-        var known: [ExplainedEnd] = []
-        var silent: [String] = []
-        for (instance, answer) in zip(instances, answers) {
-            if let json = (try? answer.get())?.json,
-                let end = Rehearsal.End(
-                    configuration: json, status: instance.report,
-                    subject: subjects.subject(ofInstance: instance.id), policy: policy)
-            {
-                known.append(ExplainedEnd(instance: instance.id, end: end))
-            } else {
-                silent.append("\(instance.workload) (\(instance.label))")
-            }
+        let ends = told(by: instances).map { ExplainedEnd(told: $0, policy) }
+        let silent = zip(instances, ends).filter { $1 == nil }.map { "\($0.0.workload) (\($0.0.label))" }
+        return (ends.compactMap { $0 }, silent)
+    }
+
+    /// One for each instance, as `ExplainedEnd` reads it.
+    static func told(by instances: [Instance]) -> [JSON] {
+        let configurations = AdminClient.ask(instances.map { ($0.socket, .get("/config")) })
+        let certificates = AdminClient.ask(instances.map { ($0.socket, .get("/certificates")) })
+        return instances.indices.map { index in
+            .object([
+                "instance": .text(instances[index].id), "status": instances[index].report,
+                "config": (try? configurations[index].get())?.json ?? .null,
+                "leaf": (try? certificates[index].get())?.json?["leaf"] ?? .null,
+            ])
         }
-        return (known, silent)
     }
 
     /// As the userland stack asks the kernel, which sends nothing for it.

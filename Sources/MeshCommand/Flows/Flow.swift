@@ -36,6 +36,19 @@ struct Flow {
         return name.namespace == "default" ? name.name : name.description
     }
 
+    /// With the sidecar that told it.
+    func json(toldBy workload: String, _ instance: String) -> JSON {
+        json.adding(["workload": .text(workload), "instance": .text(instance)])
+    }
+
+    /// The last ones last.
+    static func newest(_ count: Int, of records: [JSON]) -> [JSON] {
+        records.map { ($0["time"].text ?? "", $0) }.sorted { $0.0 < $1.0 }.suffix(max(0, count)).map(\.1)
+    }
+
+    /// `shop/web`, or `shop/web@b` where another host told it.
+    var teller: String { (json["workload"].text ?? "-") + (json["host"].text.map { "@\($0)" } ?? "") }
+
     /// The open flows of instances, each with the instance that told of it.
     static func live(of instances: [Instance]) -> [(instance: Instance, flow: Flow)] {
         let answers = AdminClient.ask(instances.map { ($0.socket, .get("/flows")) })

@@ -6,9 +6,10 @@ struct Flows: Verb {
     static let configuration = CommandConfiguration(
         abstract: "Show flows: those that are open, those that ended, or each as it happens.",
         discussion: """
-            A flow inside the mesh is told by both of its sidecars, under one flow id; --json has each one's word.
+            A flow inside the mesh is told by both of its sidecars, under one flow id; --json has each one's word. \
+            In a domain all hosts are asked.
 
-            Exit codes: 0 shown, also where there are none; 1 an instance doesn't answer, or the records \
+            Exit codes: 0 shown, also where there are none; 1 a host or an instance doesn't answer, or the records \
             can't be read.
             """)
 
@@ -19,6 +20,7 @@ struct Flows: Verb {
 
     @Option(help: "With --ended: at most this many.") var last: Int = 100
 
+    @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
     private var workload: String? { subject.workload }
@@ -31,62 +33,74 @@ struct Flows: Verb {
     }
 
     func run() throws {
-        if watch { try FlowWatch(paths: options.place.paths, workload: workload, json: options.json).run() }
-        try say(try answer())
+        guard watch else { return try say(try answer()) }
+        var view = try self.view()
+        var own = FlowWatch(paths: view.paths, workload: workload)
+        let query = HostQuery(kind: .watch, name: workload)
+        let calls = try view.call(query, lasts: true)
+        // Until interrupted, or until nobody reads standard output any more.
+        while true {
+            var records = view.includesOwn ? own.records() : []
+            if let calls {
+                calls.resume { _ in query }
+                for (host, event) in calls.events(of: calls.open, milliseconds: 200) {
+                    if case .failed(let complaint) = event { view.fail(host, complaint) }
+                    if case .bytes(let bytes) = event {
+                        records += JSON(parsing: bytes)?.list.map { $0.from(host) } ?? []
+                    }
+                }
+            }
+            view.tellWarning()
+            let lines = records.map(Flow.init).map {
+                options.json ? "\($0.json)\n" : FlowTable.line($0, seenBy: $0.teller)
+            }
+            try StandardOutput.write(Array(lines.joined().utf8))
+            if calls == nil { usleep(200_000) }
+        }
     }
 
-    func answer() throws -> Answer { ended ? endedFlows() : try openFlows() }
-
-    private func openFlows() throws -> Answer {
-        let all = try Instance.all(in: options.place.paths)
-        let instances = all.filter { instance in workload.map(instance.isCalled) ?? true }
-        let silent = instances.filter { (try? $0.status.get()) == nil }
-        let warning = silent.map { "mesh: \($0.workload) (\($0.label)) doesn't answer; see mesh status\n" }
-            .joined()
-        let flows = Flow.live(of: instances).map { ($0.flow, $0.instance.workload, $0.instance.id) }
-        return Answer(
-            text: text(flows, none: "No flow is open."), exitCode: silent.isEmpty ? 0 : 1, warning: warning)
+    private func view() throws -> DomainView {
+        let paths = options.place.paths
+        return try DomainView(hosts, paths, about: workload) {
+            HostReports(paths: paths).knows(workload ?? "")
+        }
     }
 
-    /// The last record of each flow that has ended.
-    private func endedFlows() -> Answer {
-        var found: [(Flow, String, String)] = []
-        for file in KeptRecords.all(in: options.place.paths) where workload.map(file.isCalled) ?? true {
-            guard found.count < last else { break }
-            for flow in file.tail(bytes: 1 << 18) where ["close", "denied", "refused"].contains(flow.event) {
-                found.append((flow, file.workload, file.instance))
+    func answer() throws -> Answer {
+        var view = try view()
+        let reports = try view.gather(
+            HostQuery(
+                kind: ended ? .endedFlows : .flows, name: workload, details: .object(["last": .number(last)]))
+        )
+        let flows = reports.flatMap { host, report in report["flows"].list.map { $0.from(host) } }
+        let silent = reports.flatMap { host, report in
+            report["silent"].list.compactMap(\.text).map { name in
+                Table.visible(
+                    "mesh: \(name)\(host.map { " on \($0)" } ?? "") doesn't answer; see mesh status") + "\n"
             }
         }
-        found.sort { ($0.0.json["time"].text ?? "") < ($1.0.json["time"].text ?? "") }
-        return Answer(text: text(Array(found.suffix(last)), none: "No ended flow is on record."))
+        return view.completing(
+            Answer(
+                text: text(ended ? Flow.newest(last, of: flows) : flows), exitCode: silent.isEmpty ? 0 : 1,
+                warning: silent.joined()))
     }
 
-    private func text(_ flows: [(flow: Flow, workload: String, instance: String)], none: String) -> String {
-        if options.json {
-            let list = flows.map {
-                $0.flow.json.adding(["workload": .text($0.workload), "instance": .text($0.instance)])
-            }
-            return "\(JSON.object(["flows": .list(list)]))\n"
-        }
-        guard !flows.isEmpty else { return none + "\n" }
+    private func text(_ records: [JSON]) -> String {
+        if options.json { return "\(JSON.object(["flows": .list(records)]))\n" }
+        guard !records.isEmpty else { return ended ? "No ended flow is on record.\n" : "No flow is open.\n" }
+        let flows = records.map(Flow.init)
         var table = FlowTable(ended: ended)
-        // What both ends tell is one flow: the caller's word of it, or that of the last one.
-        var ends: [String: [String]] = [:]
-        for entry in flows where !entry.flow.id.isEmpty {
-            ends[entry.flow.id, default: []].append(entry.workload)
-        }
+        // What both ends tell is one flow: the caller's word of it, or that of the first one.
+        let ends = Dictionary(grouping: flows.filter { !$0.id.isEmpty }, by: \.id)
         var shown: Set<String> = []
-        for entry in flows {
-            let told = ends[entry.flow.id] ?? [entry.workload]
-            if told.count > 1 {
-                guard
-                    entry.flow.json["direction"].text == "outbound"
-                        || !flows.contains(where: {
-                            $0.flow.id == entry.flow.id && $0.flow.json["direction"].text == "outbound"
-                        }), shown.insert(entry.flow.id).inserted
-                else { continue }
-            }
-            table.add(entry.flow, seenBy: told)
+        for flow in flows {
+            let told = ends[flow.id] ?? [flow]
+            let isCallers = { (one: Flow) in one.json["direction"].text == "outbound" }
+            guard
+                told.count == 1
+                    || (isCallers(flow) || !told.contains(where: isCallers)) && shown.insert(flow.id).inserted
+            else { continue }
+            table.add(flow, seenBy: told.map(\.teller))
         }
         return table.text
     }
@@ -94,42 +108,22 @@ struct Flows: Verb {
 
 /// Follows the records files: what sidecars append, and files that are new.
 struct FlowWatch {
-    let paths: MeshPaths
-    let workload: String?
-    let json: Bool
+    private let reports: HostReports
+    private let workload: String?
     /// How far each file was read.
     private var offsets: [String: Int] = [:]
 
-    init(paths: MeshPaths, workload: String?, json: Bool) {
-        self.paths = paths
-        self.workload = workload
-        self.json = json
+    init(paths: MeshPaths, workload: String?, covers: @escaping (String) -> Bool = { _ in true }) {
+        (reports, self.workload) = (HostReports(paths: paths, covers: covers), workload)
         for file in KeptRecords.all(in: paths) { offsets[file.path] = FileStatus(file.path)?.size ?? 0 }
     }
 
-    /// Until interrupted, or until nobody reads standard output any more.
-    func run() throws -> Never {
-        var watch = self
-        while true {
-            try StandardOutput.write(Array(watch.news().utf8))
-            usleep(200_000)
-        }
-    }
-
-    /// The records that were written since the last call, a line each.
-    mutating func news() -> String {
-        var text = ""
-        for file in KeptRecords.all(in: paths) where !file.isRotated && (workload.map(file.isCalled) ?? true)
-        {
+    /// Those that were written since the last call.
+    mutating func records() -> [JSON] {
+        reports.records(workload).filter { !$0.isRotated }.flatMap { file in
             let (flows, end) = file.lines(from: offsets[file.path] ?? 0, atMost: 4 << 20)
             offsets[file.path] = end
-            for flow in flows {
-                text +=
-                    json
-                    ? "\(flow.json.adding(["workload": .text(file.workload), "instance": .text(file.instance)]))\n"
-                    : FlowTable.line(flow, seenBy: file.workload)
-            }
+            return flows.map { $0.json(toldBy: file.workload, file.instance) }
         }
-        return text
     }
 }

@@ -91,7 +91,7 @@ struct ForwardStanding {
             list.count(Instance(folder: instance.folder, status: .success(report)))
         }
         var text = ""
-        for refusal in list.newestFirst.reversed() {
+        for refusal in RefusalList.toldOnce(list.all).reversed() {
             let key = "\(refusal.tried) \(refusal.rule)"
             // A client may try again and again.
             guard refusal.count >= max(1, 2 * (told[key] ?? 0)) else { continue }

@@ -46,10 +46,16 @@ struct HostsList: Verb {
         }
         let isMissing = hosts.contains { !$0.isHere && !$0.isOwn }
         let internet = isMissing ? ReachChecks.status(options.place.paths)?.internet?.line ?? "" : ""
+        let clocks = ClockChecks.findings(hosts, options.place.paths).map { "\($0.text); \($0.fix)\n" }
+            .joined()
+        guard !hosts.isEmpty else {
+            return Answer(
+                text: clocks.isEmpty
+                    ? "no host is known yet, this one included: another joins by mesh invite\n" : clocks)
+        }
         return Answer(
-            text: hosts.isEmpty
-                ? "no host is known yet, this one included: another joins by mesh invite\n"
-                : table.text + internet + (managers?.wayOut.map { "no manager answers: \($0)\n" } ?? ""))
+            text: table.text + clocks + internet
+                + (managers?.wayOut.map { "no manager answers: \($0)\n" } ?? ""))
     }
 
     static func hosts(_ paths: MeshPaths) throws(Complaint) -> [KnownHost] {
@@ -85,6 +91,7 @@ struct HostsList: Verb {
                     "manager": .bool(managers?.manages(host) ?? false),
                     "standby": .bool(managers?.mayTakeOver(host) ?? false),
                     "operating_key_ids": .list(host.keyIDs.map { .text($0.hex) }),
+                    "clock_ahead_seconds": .number(Int(host.clockAhead)),
                     "instances": balance.instances(on: host.name).map { .number($0) } ?? .null,
                     "pressure": balance.pressure(on: host.name).map { .text("\($0)") } ?? .null,
                 ])

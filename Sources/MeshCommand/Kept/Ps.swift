@@ -1,14 +1,22 @@
 import ArgumentParser
+import Placement
 import Primitives
 import SidecarProtocol
 
 struct Ps: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Show what mesh apply keeps running here, and how each last run ended.",
-        discussion: "Exit codes: 0 all run that should; 1 one doesn't.")
+        abstract: "Show what mesh apply keeps running, and how each last run ended.",
+        discussion: """
+            In a domain it lists the instances of all hosts, from the state that they share; in JSON those of other hosts \
+            have a member host. The words of a program on another host are in mesh logs and mesh history.
 
-    @Flag(help: "What all hosts of the domain run, and which one has what.") var wide = false
+            Exit codes: 0 all run that should; 1 one doesn't.
+            """)
 
+    @Flag(help: "The hosts of the domain, with their room and labels, and which one has what.") var wide =
+        false
+
+    @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
@@ -27,63 +35,48 @@ struct Ps: Verb {
             return Answer(
                 text: options.json ? "\(list.json)\n" : list.text, exitCode: list.waiting.isEmpty ? 0 : 1)
         }
-        let hosts = (try? DomainHosts(runner)) ?? nil
-        let waiting = hosts.flatMap { try? WaitingWork.all($0) } ?? []
-        let list = try WorkloadList([DomainHosts(own: runner)] + [hosts].compactMap { $0 })
-        let kept = list.rows
-        let exitCode: Int32 =
-            !waiting.isEmpty || kept.contains { $0.state == .waiting || $0.health?.state == .unhealthy }
-            ? 1 : 0
-        var programs: [Slot: [ProgramStanding]] = [:]
-        for workload in kept where workload.process != 0 {
-            programs[workload.slot] = Instance.programs(ofLauncher: workload.process, in: runner.paths)
+        let domain = (try? DomainHosts(runner)) ?? nil
+        let waiting = domain.flatMap { try? WaitingWork.all($0) } ?? []
+        let list = try WorkloadList([DomainHosts(own: runner)] + [domain].compactMap { $0 })
+        let view = try DomainView(knowing: hosts, runner.paths)
+        let rows = PsRow.all(list, in: view)
+        let exitCode: Int32 = !waiting.isEmpty || rows.contains(where: \.isTroubled) ? 1 : 0
+        func programs(_ row: PsRow) -> [ProgramStanding] {
+            row.kept.process == 0 ? [] : Instance.programs(ofLauncher: row.kept.process, in: runner.paths)
         }
         guard !options.json else {
-            let members = kept.map { Ps.json($0, waits: list.waits[$0.slot], programs[$0.slot] ?? []) }
+            let members = rows.map { $0.adjusting(Ps.json($0.kept, waits: $0.waits, programs($0))) }
             return Answer(
                 text:
                     "\(JSON.object(["workloads": .list(members), "waiting": .list(waiting.map(\.json))]))\n",
                 exitCode: exitCode)
         }
-        var table = Table(["WORKLOAD", "STATE", ">FOR", ">RESTARTS", "LAST END", "FILE"])
-        for workload in kept {
-            if workload.state == .ended, let span = AppliedTimes.span(until: workload.nextRun) {
-                table.add([
-                    workload.slot.description, "runs next", "in \(span)", "\(workload.restarts)",
-                    Ps.short(workload.lastEnd), workload.source,
+        let hasHosts = view.known.contains { $0.sheet.host != view.own }
+        var table = Table(
+            ["WORKLOAD", "STATE", ">FOR", ">RESTARTS"] + (hasHosts ? ["HOST"] : []) + ["LAST END", "FILE"])
+        for row in rows {
+            let (kept, host) = (row.kept, hasHosts ? [row.host ?? (row.isPlaceless ? "-" : view.own)] : [])
+            table.add(
+                [kept.slot.description] + row.stateAndSpan + ["\(kept.restarts)"] + host + [
+                    Ps.short(kept.lastEnd), kept.source,
                 ])
-                continue
-            }
-            let isNext = workload.state == .waiting && list.waits[workload.slot] == nil
-            table.add([
-                workload.slot.description,
-                isNext
-                    ? "starts again"
-                    : workload.state.rawValue + (workload.health.map { " (\($0.state))" } ?? "")
-                        + (workload.isUnready ? " (not ready)" : ""),
-                (isNext ? "in " : "") + Amount.span(seconds: Int(workload.span.milliseconds / 1000)),
-                "\(workload.restarts)", Ps.short(workload.lastEnd), workload.source,
-            ])
-            for program in programs[workload.slot] ?? [] { table.add(Ps.row(program)) }
+            for program in programs(row) { table.add(Ps.row(program, host: host.map { _ in "" })) }
         }
-        let scales = kept.filter { !$0.scale.isEmpty }.map { "\($0.workload): \($0.scale)" }
-        let troubles =
-            (scales + list.setbacks + kept.compactMap { Ps.trouble($0, waits: list.waits[$0.slot]) }).map {
-                Table.visible($0) + "\n"
-            }
+        let scales = rows.map(\.kept).filter { !$0.scale.isEmpty }.map { "\($0.workload): \($0.scale)" }
+        let troubles = (scales + list.setbacks + rows.compactMap(\.trouble)).map { Table.visible($0) + "\n" }
         return Answer(
             text: table.text + troubles.joined() + waiting.map(\.text).joined(), exitCode: exitCode)
     }
 
     /// One of a workload's programs, below it.
-    private static func row(_ program: ProgramStanding) -> [String] {
+    private static func row(_ program: ProgramStanding, host: [String]) -> [String] {
         let span = program.isRunning ? WallClock.now() - Int(program.since / 1000) : 0
+        let state = program.isRunning ? "running" : program.startsAgain ? "starts again" : "ended"
         return [
-            "  \(program.name)",
-            program.isRunning ? "running" : program.startsAgain ? "starts again" : "ended",
-            program.isRunning ? Amount.span(seconds: max(0, span)) : "", "\(program.restarts)",
-            program.lastEnd.map(Ps.text) ?? "-", "",
+            "  \(program.name)", state, program.isRunning ? Amount.span(seconds: max(0, span)) : "",
+            "\(program.restarts)",
         ]
+            + host + [program.lastEnd.map(Ps.text) ?? "-", ""]
     }
 
     private static func text(_ waitStatus: Int32) -> String {
@@ -93,13 +86,6 @@ struct Ps: Verb {
     /// The whole of it is in the JSON.
     private static func short(_ end: String) -> String {
         end.isEmpty ? "-" : end.count > 60 ? end.prefix(59) + "…" : end
-    }
-
-    /// What is the matter with a workload, for a line below the table; nil where nothing is.
-    private static func trouble(_ kept: KeptWorkload, waits: String?) -> String? {
-        if let waits { return "\(kept.slot) waits \(waits)" }
-        guard let health = kept.health, !health.reason.isEmpty else { return nil }
-        return "\(kept.workload) is \(health.state): \(health.reason)"
     }
 
     private static func json(_ kept: KeptWorkload, waits: String?, _ programs: [ProgramStanding]) -> JSON {

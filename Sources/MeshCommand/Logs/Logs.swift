@@ -5,23 +5,28 @@ import SidecarProtocol
 
 struct Logs: ParsableCommand {
     static let configuration = CommandConfiguration(
-        abstract: "Print what a workload without a terminal has said, and how it ended.",
+        abstract: "Print what workloads without a terminal have said, and how they ended.",
         discussion: """
             Of workloads that keep a log (log: 10mb in the config file, or --log 10mb), whether they run or have \
             ended. What the program said, on either of its streams, is printed as it was; losses and the end stand on \
-            standard error.
+            standard error. In a domain all hosts are asked, and their lines are merged by time. Of several workloads each line \
+            has the name and the host in front.
 
-            Exit codes: 0 printed; 1 there is no such log.
+            Exit codes: 0 printed; 1 there is no such log, or a host doesn't answer.
             """)
 
-    @Argument(help: "NAME or NAMESPACE/NAME.", completion: .workloads)
-    var workload: String
+    @Argument(
+        help: ArgumentHelp(
+            "NAME or NAMESPACE/NAME as mesh ps shows it, a project, a pattern such as 'shop/w*', or a file that was applied. "
+                + "Without any: the compose project of this folder, or all.", valueName: "workload"),
+        completion: .workloads)
+    var workloads: [String] = []
 
     @Flag(name: .shortAndLong, help: "Go on as more comes, until the workload ends.") var follow = false
 
     @Option(
         name: [.customShort("n"), .customLong("tail")],
-        help: ArgumentHelp("Only the last lines.", valueName: "lines"))
+        help: ArgumentHelp("Only the last lines of each workload.", valueName: "lines"))
     var last: Int?
 
     @Option(help: ArgumentHelp("Only from then on: 10m ago, or 2026-03-01T12:30:00Z.", valueName: "time"))
@@ -40,6 +45,18 @@ struct Logs: ParsableCommand {
 
     @Option(help: "Only this one of a workload's programs.") var program: String?
 
+    @Option(help: ArgumentHelp("Only lines that match, as for grep -E.", valueName: "pattern")) var grep:
+        String?
+
+    @Flag(name: .shortAndLong, help: "With --grep: small and capital letters are alike.") var ignoreCase =
+        false
+
+    @Flag(
+        inversion: .prefixedNo,
+        help: "Name and host in front of each line; without this, where several are meant.")
+    var prefix: Bool?
+
+    @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
@@ -48,49 +65,68 @@ struct Logs: ParsableCommand {
     }
 
     func run() throws {
-        var folders = try Logs.folders(of: workload, in: options.place.paths)
-        if let program {
-            let names = Set(folders.compactMap(\.program)).sorted()
-            folders.removeAll { $0.program != program }
-            guard !folders.isEmpty else {
-                throw Complaint(
-                    "\(workload) has no log of a program \"\(program)\"",
-                    fix: names.isEmpty
-                        ? "leave --program out" : "use one of: \(names.joined(separator: ", "))")
-            }
+        let paths = options.place.paths
+        _ = try grep.map { try LogFilter($0, ignoresCase: ignoreCase) }
+        var view = try DomainView(knowing: hosts, paths)
+        let running = Instance.folders(in: paths).map {
+            Instance(folder: $0, status: .failure(.gone)).workload
         }
+        let names = try LogNames(
+            workloads, here: Set(OutputFolder.all(in: paths).map(\.workload) + running),
+            shared: Set(view.shared.map(\.description)),
+            applied: Logs.workloads(ofFile:))
         let time = try since.map { (text) throws(ValidationError) in try Logs.time(text, now: WallClock.now())
         }
-        let stream = only.flatMap { OutputLine.Stream(rawValue: $0.rawValue) }
-        var output = MergedOutput(folders, last: last, since: time, only: stream)
-        var printer = OutputPrinter(
+        let selection = LogSelection(
+            patterns: names.patterns, last: last, since: time.map { String(decoding: $0, as: UTF8.self) },
+            only: only.flatMap { OutputLine.Stream(rawValue: $0.rawValue) }, program: program, grep: grep,
+            ignoresCase: ignoreCase,
+            follows: follow)
+        if !names.isHere || hosts.host != nil {
+            view.choose(for: view.shared.filter { selection.matches($0.description) }.sorted())
+        }
+        let printer = OutputPrinter(
             options.json ? .json : timestamps ? .timestamps : .text,
             isTerminal: isatty(STDOUT_FILENO) == 1 && isatty(STDERR_FILENO) == 1,
-            programs: folders.map(\.program))
-        while true {
-            // Before the reading: what is written until then is read.
-            let goesOn = follow && folders.contains(where: \.isWritten)
-            while let (line, folder) = output.next() {
-                printer.add(line, from: folder)
-                if printer.text.count > Logs.batchBytes || !printer.remarks.isEmpty {
-                    try Logs.write(&printer)
-                }
-            }
-            printer.flush()
-            try Logs.write(&printer)
-            guard goesOn else { break }
-            usleep(50_000)
-            output.wake()
+            namesWorkloads: prefix ?? names.isGroup)
+        let logs = try DomainLogs(selection, view, printer)
+        var kept = KeptWatch(selection, paths, isActive: follow && (names.isGroup || !view.hosts.isEmpty))
+        guard !logs.origins.isEmpty || kept.goesOn() else {
+            StandardError.write(logs.view.warning)
+            throw missing(logs.view, isGroup: names.isGroup)
         }
-        if output.hasMissed { StandardError.write("mesh: some output was gone before it could be read\n") }
+        try logs.print { kept.goesOn() }
+        if logs.view.exitCode != 0 { throw ExitCode(logs.view.exitCode) }
     }
 
-    private static let batchBytes = 64 << 10
+    private static func workloads(ofFile file: String?) -> [String] {
+        guard file.map({ FileStatus($0) != nil }) ?? true,
+            let files = try? ComposeFolder.named([file].compactMap { $0 }, nil)
+        else { return [] }
+        return (try? AppliedFiles(files, trustDomain: nil))?.workloads.map(\.wish.workload.description) ?? []
+    }
 
-    private static func write(_ printer: inout OutputPrinter) throws(Complaint) {
-        let (text, remarks) = printer.take()
-        try StandardOutput.write(text)
-        if !remarks.isEmpty { StandardError.write(remarks) }
+    private func missing(_ view: DomainView, isGroup: Bool) -> Complaint {
+        let name = workloads.joined(separator: " ")
+        if let workload = view.workloads(called: name).first, program == nil {
+            return Complaint("no host that was asked has a log of \(workload)", fix: "see mesh ps")
+        }
+        guard !isGroup else {
+            return Complaint(
+                "there is no log of \(name.isEmpty ? "any workload" : name)", fix: "mesh ps shows the names")
+        }
+        do {
+            let programs = Set(
+                try Logs.folders(of: InstanceName(name).workload, in: view.paths).compactMap(\.program)
+            ).sorted()
+            guard let program else {
+                return Complaint("there is no log of \"\(name)\"", fix: "mesh ps shows the instances")
+            }
+            return Complaint(
+                "\(name) has no log of a program \"\(program)\"",
+                fix: programs.isEmpty
+                    ? "leave --program out" : "use one of: \(programs.joined(separator: ", "))")
+        } catch { return error }
     }
 
     /// What the log's times begin with at a time, or so long ago.

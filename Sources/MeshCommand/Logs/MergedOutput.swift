@@ -1,4 +1,4 @@
-// The entries of a workload's instances, in the order of their times.
+// The entries of this host's instances, in the order of their times.
 
 import SidecarProtocol
 
@@ -6,25 +6,40 @@ struct MergedOutput {
     private var readers: [OutputReader]
     /// Those that had nothing more when they were asked last.
     private var idle: Set<Int> = []
-    /// Of the program's lines, those that are passed over.
-    private var skipped = 0
-    /// By folder, what of those has been passed over.
-    private var counts: [Int: LineCount] = [:]
+    private var tail = TailCut()
+    private let filter: LogFilter?
     /// What is older is passed over.
     private let since: [UInt8]?
     /// Nil for both streams.
     private let only: OutputLine.Stream?
 
     /// - Parameters:
-    ///   - last: how many lines at most; nil for all.
+    ///   - last: how many lines of each workload at most; nil for all.
     ///   - since: `2026-03-01T12:34:56`
-    init(_ folders: [OutputFolder], last: Int?, since: [UInt8]?, only: OutputLine.Stream? = nil) {
-        readers = folders.map(OutputReader.init)
-        self.since = since
-        self.only = only
+    init(
+        _ folders: [OutputFolder], last: Int?, since: [UInt8]?, only: OutputLine.Stream? = nil,
+        filter: LogFilter? = nil
+    ) {
+        (self.since, self.only, self.filter) = (since, only, filter)
+        readers = []
+        for folder in folders { add(folder) }
         guard let last else { return }
-        for index in readers.indices { skipped += readers[index].skip(toLast: last, where: isWanted) }
-        skipped = max(0, skipped - last)
+        var lines: [String: Int] = [:]
+        for index in readers.indices {
+            var reader = readers[index]
+            lines[reader.folder.workload, default: 0] += reader.skip(toLast: last, where: isWanted)
+            readers[index] = reader
+        }
+        tail = TailCut(keeping: last, of: lines)
+    }
+
+    /// It has the next number.
+    mutating func add(_ folder: OutputFolder) {
+        let second = since.flatMap {
+            WallClock.seconds(rfc3339: String(decoding: $0.prefix(19), as: UTF8.self) + "Z")
+        }
+        // The kernel's times of files lag a little.
+        readers.append(OutputReader(folder, filter: filter, since: second.map { $0 - 2 }))
     }
 
     private func isWanted(_ line: OutputLine) -> Bool {
@@ -40,11 +55,9 @@ struct MergedOutput {
     /// The next entry, and the number of its folder; nil where there is none now.
     mutating func next() -> (line: OutputLine, folder: Int)? {
         while let index = earliest(), let line = readers[index].take() {
-            guard isWanted(line) else { continue }
-            guard skipped > 0 else { return (line, index) }
-            skipped -= counts[index, default: LineCount()].add(line)
-            // The end of a run that ended the last of them is told.
-            if line.stream == .mesh, skipped <= 0 { return (line, index) }
+            if isWanted(line), tail.keeps(line, of: readers[index].folder.workload, from: index) {
+                return (line, index)
+            }
         }
         return nil
     }
@@ -61,6 +74,25 @@ struct MergedOutput {
             }
         }
         return best
+    }
+}
+
+/// Passes over all but the last lines of each workload.
+struct TailCut {
+    private var skipped: [String: Int] = [:]
+    /// By folder.
+    private var counts: [Int: LineCount] = [:]
+
+    init(keeping last: Int = 0, of lines: [String: Int] = [:]) {
+        skipped = lines.mapValues { $0 - last }.filter { $0.value > 0 }
+    }
+
+    mutating func keeps(_ line: OutputLine, of workload: String, from folder: Int) -> Bool {
+        guard !skipped.isEmpty, let before = skipped[workload] else { return true }
+        let left = before - counts[folder, default: LineCount()].add(line)
+        skipped[workload] = left > 0 ? left : nil
+        // The end of a run that ended the last of them is told.
+        return line.stream == .mesh && left <= 0
     }
 }
 

@@ -32,15 +32,18 @@ struct OutputFolder {
     }
 
     /// Whether a launcher writes there now.
-    var isWritten: Bool {
+    var isWritten: Bool { writer != nil }
+
+    /// That launcher.
+    var writer: pid_t? {
         let lock = open(path + "/" + MeshPaths.outputLockName, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
-        guard lock >= 0 else { return false }
+        guard lock >= 0 else { return nil }
         defer { close(lock) }
         // Asks whether a lock for reading could be had, without taking it.
         var asked = flock()
         asked.l_type = Int16(F_RDLCK)
         asked.l_whence = Int16(SEEK_SET)
-        return fcntl(lock, F_GETLK, &asked) == 0 && asked.l_type != Int16(F_UNLCK)
+        return fcntl(lock, F_GETLK, &asked) == 0 && asked.l_type != Int16(F_UNLCK) ? asked.l_pid : nil
     }
 
     /// Its files, the oldest first, open for reading. One that is renamed meanwhile is there once, and none is missing.
@@ -61,6 +64,8 @@ struct OutputFolder {
 final class OutputFile {
     let descriptor: Int32
     let identity: FileIdentity
+    /// Seconds since 1970.
+    let modified: Int
 
     init?(_ path: String) {
         // Another user's folder may hold anything: a link or a pipe is none of a log's.
@@ -72,7 +77,7 @@ final class OutputFile {
             if descriptor >= 0 { close(descriptor) }
             return nil
         }
-        self.identity = identity
+        (self.identity, modified) = (identity, Int(status.st_mtim.tv_sec))
     }
 
     deinit { close(descriptor) }

@@ -23,19 +23,40 @@ struct OutputPrinter {
     /// Mesh's own words, for standard error: the program's output stays as it was.
     private(set) var remarks = ""
 
-    /// By folder, the one of several programs whose output it has; those that are told apart.
-    private let programs: [String?]
-    private let isNaming: Bool
+    /// By folder.
+    private var origins: [LogOrigin] = []
+    /// Whether each line names its workload and host. Else it names its program, where there are several.
+    private let namesWorkloads: Bool
+    private var prefixes: [[UInt8]] = []
 
-    init(_ form: Form, isTerminal: Bool = false, programs: [String?] = []) {
-        self.form = form
-        self.isTerminal = isTerminal
-        self.programs = programs
-        isNaming = Set(programs.compactMap { $0 }).count > 1
+    init(_ form: Form, isTerminal: Bool = false, namesWorkloads: Bool = false) {
+        (self.form, self.isTerminal, self.namesWorkloads) = (form, isTerminal, namesWorkloads)
     }
 
-    private func program(_ folder: Int) -> String? {
-        programs.indices.contains(folder) ? programs[folder] : nil
+    /// The folder with the next number.
+    mutating func add(_ origin: LogOrigin) {
+        origins.append(origin)
+        prefixes = []
+    }
+
+    private func origin(_ folder: Int) -> LogOrigin? {
+        origins.indices.contains(folder) ? origins[folder] : nil
+    }
+
+    private mutating func prefix(_ folder: Int) -> [UInt8] {
+        if prefixes.count != origins.count {
+            let isOneProject = Set(origins.map { $0.workload.prefix { $0 != "/" } }).count == 1
+            let names = origins.map { Table.visible($0.label(withNamespace: !isOneProject)) }
+            let width = names.map(\.count).max() ?? 0
+            let hasPrograms = Set(origins.compactMap(\.program)).count > 1
+            prefixes = zip(origins, names).map { origin, name in
+                let padded = name + String(repeating: " ", count: width - name.count)
+                return (namesWorkloads ? padded : hasPrograms ? origin.program : nil).map {
+                    Array("\($0) | ".utf8)
+                } ?? []
+            }
+        }
+        return prefixes.indices.contains(folder) ? prefixes[folder] : []
     }
 
     mutating func add(_ line: OutputLine, from folder: Int) {
@@ -48,7 +69,10 @@ struct OutputPrinter {
                 open = nil
             }
             if form == .timestamps { remarks += String(decoding: line.time, as: UTF8.self) + " " }
-            let name = program(folder).map { "\($0) " } ?? ""
+            let name =
+                (namesWorkloads ? origin(folder)?.label(withNamespace: true) : origin(folder)?.program).map {
+                    Table.visible($0) + " "
+                } ?? ""
             remarks += "mesh: \(name)\(Table.visible(String(decoding: line.text, as: UTF8.self)))\n"
             return
         }
@@ -88,9 +112,7 @@ struct OutputPrinter {
                 JSON.Member(key: "text", value: .text(String(decoding: bytes, as: UTF8.self))),
                 JSON.Member(key: "whole", value: .bool(isWhole)),
             ]
-            if let name = program(source.folder) {
-                members.append(JSON.Member(key: "program", value: .text(name)))
-            }
+            members += origin(source.folder)?.members(withWorkload: namesWorkloads) ?? []
             text += "\(JSON.object(members))\n".utf8
             return
         }
@@ -99,7 +121,7 @@ struct OutputPrinter {
             text += time
             text.append(UInt8(ascii: " "))
         }
-        if isNaming, open != source, let name = program(source.folder) { text += "\(name) | ".utf8 }
+        if open != source { text += prefix(source.folder) }
         text += bytes
         if isWhole { text.append(UInt8(ascii: "\n")) }
         open = isWhole ? nil : source

@@ -1,5 +1,6 @@
 // The entries of one folder of a log, in their order, and over the renaming of its files.
 
+import CLinuxShims
 import Glibc
 import SidecarProtocol
 
@@ -16,15 +17,19 @@ struct OutputReader {
     /// Nil before the first, and where there is none now.
     private(set) var next: OutputLine?
 
-    init(_ folder: OutputFolder) {
-        self.folder = folder
-        isWhole = true
+    private var filter: LogFilter?
+    /// Where each of the filter's needles comes next in the buffer.
+    private var hits: [Int] = []
+
+    /// - Parameter since: files that were last written before this second aren't read.
+    init(_ folder: OutputFolder, filter: LogFilter? = nil, since: Int? = nil) {
+        (self.folder, self.filter, isWhole) = (folder, filter, true)
         files = folder.files()
+        while let since, files.count > 1, files[0].modified < since { files.removeFirst() }
     }
 
-    private init(_ folder: OutputFolder, only file: OutputFile) {
-        self.folder = folder
-        isWhole = false
+    private init(_ folder: OutputFolder, only file: OutputFile, filter: LogFilter?) {
+        (self.folder, self.filter, isWhole) = (folder, filter, false)
         files = [file]
     }
 
@@ -34,7 +39,7 @@ struct OutputReader {
     mutating func skip(toLast count: Int, where isWanted: (OutputLine) -> Bool) -> Int {
         var lines = 0
         for (index, file) in files.enumerated().reversed() {
-            var reader = OutputReader(folder, only: file)
+            var reader = OutputReader(folder, only: file, filter: filter)
             var counted = LineCount()
             while reader.advance(), let line = reader.next {
                 if isWanted(line) { lines += counted.add(line) }
@@ -60,10 +65,10 @@ struct OutputReader {
     @discardableResult
     mutating func advance() -> Bool {
         while let entry = entry() {
-            if let line = OutputLine(entry) {
-                next = line
-                return true
-            }
+            guard let line = OutputLine(entry), filter?.matches(line.text) != false else { continue }
+            // A piece that is found stands for its line.
+            next = filter == nil || line.isWhole ? line : OutputLine(line.entry(isWhole: true)[...])
+            return true
         }
         next = nil
         return false
@@ -71,12 +76,32 @@ struct OutputReader {
 
     private mutating func entry() -> ArraySlice<UInt8>? {
         while true {
+            skipToNeedle()
             if let newline = OutputReader.newline(in: buffer, from: start) {
                 defer { start = newline + 1 }
                 return buffer[start..<newline]
             }
             guard read() else { return nil }
         }
+    }
+
+    /// Passes over the entries in the buffer that the filter can't match.
+    private mutating func skipToNeedle() {
+        guard let needles = filter?.needles, !needles.isEmpty, start < buffer.count else { return }
+        if hits.isEmpty { hits = needles.map { _ in -1 } }
+        var (hits, start) = (hits, start)
+        buffer.withUnsafeBytes { bytes in
+            let base = bytes.baseAddress!
+            for (index, needle) in needles.enumerated() where hits[index] < start {
+                hits[index] =
+                    mesh_find(base + start, bytes.count - start, needle, needle.count).map { $0 - base }
+                    ?? bytes.count
+            }
+            var line = hits.min() ?? start
+            while line > start, bytes[line - 1] != UInt8(ascii: "\n") { line -= 1 }
+            start = line
+        }
+        (self.hits, self.start) = (hits, start)
     }
 
     private static func newline(in bytes: [UInt8], from start: Int) -> Int? {
@@ -91,7 +116,7 @@ struct OutputReader {
     /// Adds to the buffer what comes next, from the next file where one is at its end.
     private mutating func read() -> Bool {
         buffer.removeFirst(start)
-        start = 0
+        (start, hits) = (0, [])
         while true {
             if let file = files.first, append(file) { return true }
             if files.count > 1 {
@@ -132,4 +157,11 @@ struct OutputReader {
     }
 
     private static let readBytes = 256 << 10
+}
+
+extension OutputLine {
+    /// As it stands in a file, without the newline.
+    func entry(isWhole: Bool) -> [UInt8] {
+        Array(time) + " \(stream.rawValue) \(isWhole ? "F" : "P") ".utf8 + text
+    }
 }

@@ -33,12 +33,10 @@ struct PlacedReasons {
             .map { Table.visible("\(name): \($0)") + "\n" }.joined() + waiting.map(\.text).joined()
     }
 
-    var json: JSON {
-        .list(opinions.map { .object(["host": .text($0.host), "says": .text($0.says)]) })
-    }
-
-    func answer(json isJSON: Bool) -> Answer {
-        let facts = JSON.object(["refusals": .list([]), "hosts": json, "takeover": takeover?.json ?? .null])
-        return Answer(text: isJSON ? "\(facts)\n" : text)
+    var members: [JSON.Member] {
+        let hosts = opinions.map { JSON.object(["host": .text($0.host), "says": .text($0.says)]) }
+        return [
+            .init(key: "hosts", value: .list(hosts)), .init(key: "takeover", value: takeover?.json ?? .null),
+        ]
     }
 }

@@ -23,7 +23,7 @@ struct PolicySubjects {
         }
     }
 
-    private static func subject(_ leaf: JSON) -> PolicySubject? {
+    static func subject(_ leaf: JSON) -> PolicySubject? {
         guard let bytes = leaf.text.flatMap({ [UInt8](hex: $0) }),
             let certificate = try? Certificate(canonical: bytes)
         else { return nil }

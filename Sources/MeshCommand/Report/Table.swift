@@ -26,6 +26,13 @@ struct Table {
         }.joined()
     }
 
+    /// A text of several lines, each with its end.
+    static func visibleLines(_ text: String) -> String {
+        text.unicodeScalars.split(separator: "\n", omittingEmptySubsequences: false).map {
+            visible(String($0))
+        }.joined(separator: "\n")
+    }
+
     /// Names and versions come from peers: none may steer the terminal.
     static func visible(_ text: String) -> String {
         String(

@@ -13,13 +13,14 @@ struct Run: ParsableCommand {
             It has the service's image, variables, volumes and name, and may call whom the service may, and the running \
             service by its name. Nobody calls it, and no port leads to it. The service is one of the compose file of this \
             folder, whatever its profiles, or one that mesh apply keeps. What it \
-            needs has to run: mesh apply.
+            needs has to run: mesh apply. Where this host may not run it, or its data is elsewhere, it runs on a host that may.
 
             Exit codes: the program's own, or it ends by the program's signal; 125 mesh failed; 126 the program can't be \
             executed; 127 it isn't found.
             """)
 
     @OptionGroup var compose: ComposeOptions
+    @OptionGroup var hosts: ViewOptions
     @OptionGroup var place: PlaceOptions
 
     @Argument(help: "The service, or a workload as mesh ps shows it.") var service: String
@@ -32,6 +33,7 @@ struct Run: ParsableCommand {
     func run() throws {
         let paths = place.paths
         var (configuration, folder) = try found(paths)
+        try runElsewhere(configuration.workload)
         try OwnedNames.refuse(volumesOf: configuration, place)
         configuration.publish = []
         configuration.accepts = []
@@ -67,6 +69,20 @@ struct Run: ParsableCommand {
         execv(launcher, arguments + [nil])
         throw Complaint(
             "\(launcher) can't be executed: \(errorText(errno))", fix: "check its permissions", exitCode: 126)
+    }
+
+    /// Returns only where it is to run here.
+    private func runElsewhere(_ name: WorkloadName) throws {
+        do {
+            guard let target = try ProgramTarget(toRun: name, hosts, place.paths) else { return }
+            var order = ProgramOrder(
+                words: command.dropFirst(command.first == "--" ? 1 : 0).map { Array($0.utf8) })
+            order.hasTerminal = isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1
+            order.environment = getenv("TERM").map { [Array("TERM=\(String(cString: $0))".utf8)] } ?? []
+            try RemoteProgram.run(.run, order, isInteractive: true, at: target, place.paths)
+        } catch let complaint as Complaint {
+            throw Complaint(complaint.what, fix: complaint.fix, exitCode: Exec.ownFailure)
+        }
     }
 
     private func found(_ paths: MeshPaths) throws -> (WorkloadConfiguration, folder: String) {

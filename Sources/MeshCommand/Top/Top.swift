@@ -1,22 +1,26 @@
 import ArgumentParser
 import Glibc
+import Placement
 
 struct Top: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Watch the workloads that run here: their flows, traffic, processor time and memory.",
+        abstract: "Watch the workloads: their flows, traffic, processor time and memory.",
         discussion: """
             Redraws until interrupted; without a terminal it prints one table after another. Rates are those of \
             the time since the last drawing; with --once, those since each sidecar began. CPU% and MEMORY are the \
-            program's own, with its limit behind a slash; the two columns SIDECAR have the same of its sidecar.
+            program's own, with its limit behind a slash; the two columns SIDECAR have the same of its sidecar. In a domain all hosts are shown.
 
-            Exit codes: 0 shown, with --once or --json; 1 the instances can't be read, or standard output is \
+            Exit codes: 0 shown, with --once or --json; 1 the instances can't be read, a host doesn't answer, or standard output is \
             closed; else it ends by the signal that interrupts it.
             """)
+
+    @OptionGroup var subject: SubjectOptions
 
     @Flag(help: "Show it once.") var once = false
 
     @Option(help: "Seconds between two drawings.") var interval: Double = 2
 
+    @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
@@ -28,61 +32,90 @@ struct Top: Verb {
     func run() throws {
         if once || options.json { return try say(try answer()) }
         let isTerminal = isatty(STDOUT_FILENO) == 1
-        var before: [String: TopSample] = [:]
+        var view = try view()
+        var own = TopWatch(paths: view.paths, workload: subject.workload)
+        let milliseconds = Int(interval * 1_000)
+        let query = HostQuery(
+            kind: .top, name: subject.workload, details: .object(["milliseconds": .number(milliseconds)]))
+        let calls = try view.call(query, lasts: true)
+        var others: [String: JSON] = [:]
+        var drawsAt = monotonicMilliseconds()
         while true {
-            let samples = try TopSample.all(in: options.place.paths)
-            let table = machine(samples) + Top.text(samples, since: before)
+            repeat {
+                guard let calls else { continue }
+                calls.resume { _ in query }
+                for (host, event) in calls.events(of: calls.open) {
+                    others[host] =
+                        if case .bytes(let bytes) = event { JSON(parsing: bytes) ?? .null } else { .null }
+                }
+            } while calls != nil
+                && (monotonicMilliseconds() < drawsAt || view.hosts.contains { others[$0] == nil })
+            usleep(UInt32(max(0, drawsAt - monotonicMilliseconds()) * 1_000))
+            drawsAt = monotonicMilliseconds() + milliseconds
+            let reports = others.sorted { $0.key < $1.key }.map {
+                (host: String?.some($0.key), report: $0.value)
+            }
+            let silent = view.known.map(\.sheet.host).filter {
+                others[$0] == .null || others[$0] == nil && view.isLost($0)
+            }
+            let table =
+                Top.text((view.includesOwn ? [(nil, try own.report())] : []) + reports, own: view.own)
+                + silent.map { "\($0) doesn't answer\n" }.joined()
             // Home, the table, and nothing below it: a cleared screen would flicker.
             let frame = isTerminal ? "\u{1B}[H" + Top.fitted(table) + "\u{1B}[J" : table + "\n"
+            if !isTerminal { view.tellWarning() }
             try StandardOutput.write(Array(frame.utf8))
-            before = Dictionary(samples.map { ($0.instance.id, $0) }) { $1 }
-            usleep(UInt32(interval * 1_000_000))
+        }
+    }
+
+    private func view() throws -> DomainView {
+        let paths = options.place.paths
+        return try DomainView(hosts, paths, about: subject.workload) {
+            HostReports(paths: paths).knows(subject.workload ?? "")
         }
     }
 
     func answer() throws -> Answer {
-        let samples = try TopSample.all(in: options.place.paths)
-        if options.json {
-            let list = JSON.list(samples.map { $0.json(since: nil) })
-            return Answer(
-                text:
-                    "\(JSON.object(["instances": list, "machine": HostFigures(options.place.paths).json]))\n")
+        var view = try view()
+        var own = TopWatch(paths: view.paths, workload: subject.workload)
+        var reports: [(host: String?, report: JSON)] = view.includesOwn ? [(nil, try own.report())] : []
+        reports += try view.gatherOthers(HostQuery(kind: .top, name: subject.workload)).map {
+            ($0.host, $0.report)
         }
-        return Answer(text: machine(samples) + Top.text(samples, since: [:]))
-    }
-
-    private func machine(_ samples: [TopSample]) -> String {
-        let host = HostFigures(options.place.paths)
-        return (samples.isEmpty ? "" : HostFigures.line(host.json)) + host.troubleLines
-    }
-
-    static func text(_ samples: [TopSample], since before: [String: TopSample]) -> String {
-        guard !samples.isEmpty else { return "No workload runs here.\n" }
-        var table = Table([
-            "WORKLOAD", "INSTANCE", "STATE", ">PEERS", ">FLOWS", ">OPENED/S", ">SENT/S", ">RECEIVED/S",
-            ">DENIED", ">CUT", ">CPU%", ">MEMORY", ">RESTARTS", "HEALTH", ">SIDECAR%", ">SIDECAR", "RECORDS",
+        let list = JSON.list(
+            reports.flatMap { host, report in report["instances"].list.map { $0.from(host) } })
+        let json = JSON.object([
+            "instances": list, "machine": reports.first?.report["machine"] ?? .null,
+            "machines": .list(reports.map { $0.report["machine"] }),
         ])
-        var open = 0
-        for sample in samples {
-            let rates = sample.rates(since: before[sample.instance.id])
-            open += sample.flowsOpen
-            table.add([
-                sample.instance.workload, sample.instance.label, sample.instance.state, "\(sample.peers)",
-                "\(sample.flowsOpen)", Top.decimal(rates.opened), Amount.bytes(Int(rates.sent)),
-                Amount.bytes(Int(rates.received)), "\(sample.denied)", "\(sample.cut)",
-                rates.programProcessor.map { Top.decimal($0 * 100) + sample.program.processorLimit } ?? "-",
-                sample.program.memory, sample.program.restarts, sample.program.health,
-                Top.decimal(rates.processor * 100), Amount.bytes(sample.memory),
-                sample.isPressed ? "PRESSED" : sample.recordsLost > 0 ? "\(sample.recordsLost) lost" : "kept",
-            ])
-        }
-        return "\(samples.count) instances, \(open) flows open, \(WallClock.rfc3339(WallClock.now()))\n"
-            + table.text
+        return view.completing(Answer(text: options.json ? "\(json)\n" : Top.text(reports, own: view.own)))
     }
 
-    private static func decimal(_ value: Double) -> String {
-        let tenths = Int((max(0, min(value, 1e12)) * 10).rounded())
-        return "\(tenths / 10).\(tenths % 10)"
+    /// - Parameter reports: of `TopWatch`. Cells go by their titles, since another release may have other columns.
+    private static func text(_ reports: [(host: String?, report: JSON)], own: String) -> String {
+        let hasHosts = reports.contains { $0.host != nil }
+        let rows = reports.flatMap { host, report in report["rows"].list.map { $0.from(host ?? own) } }
+            .sorted {
+                ($0["WORKLOAD"].text ?? "", $0["host"].text ?? "") < (
+                    $1["WORKLOAD"].text ?? "", $1["host"].text ?? ""
+                )
+            }
+        let troubles = Table.visibleLines(reports.first?.report["troubles"].text ?? "")
+        guard !rows.isEmpty else {
+            return troubles + (hasHosts ? "No such workload runs.\n" : "No workload runs here.\n")
+        }
+        let machines = reports.map { $0.report["machine"] }.filter { $0 != .null }.map(HostFigures.line)
+            .joined()
+        var table = Table(TopWatch.titles + (hasHosts ? ["HOST"] : []))
+        for row in rows {
+            table.add((TopWatch.titles + (hasHosts ? ["host"] : [])).map { row[$0].text ?? "-" })
+        }
+        let open = reports.flatMap { $0.report["instances"].list }.reduce(0) {
+            $0 &+ ($1["flows_open"].integer ?? 0)
+        }
+        return machines + troubles
+            + "\(rows.count) instances, \(open) flows open, \(WallClock.rfc3339(WallClock.now()))\n"
+            + table.text
     }
 
     /// Lines as the terminal has them; each clears what an earlier drawing left behind it.

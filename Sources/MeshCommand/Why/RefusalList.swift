@@ -62,17 +62,20 @@ struct RefusalList {
         }
     }
 
-    /// Where both ends have a refusal on record, the caller's stands for it.
-    private var toldOnce: [Key: ToldRefusal] {
-        let callers = Set(found.values.lazy.filter(\.isOutbound).map(\.ends))
-        return found.filter { $0.value.isOutbound || !callers.contains($0.value.ends) }
-    }
-
-    var newestFirst: [ToldRefusal] {
-        toldOnce.map { key, refusal in
+    /// The newest first.
+    var all: [ToldRefusal] {
+        found.map { key, refusal in
             var refusal = refusal
             refusal.count = (tallies[key] ?? [:]).values.reduce(0) { $0 + max($1.records, $1.counted) }
             return refusal
         }.sorted { ($0.time, $0.tried) > ($1.time, $1.tried) }
+    }
+
+    /// The newest first. Where both ends have a refusal on record, the caller's stands for it.
+    static func toldOnce(_ refusals: [ToldRefusal]) -> [ToldRefusal] {
+        let callers = Set(refusals.lazy.filter(\.isOutbound).map(\.ends))
+        return refusals.filter { $0.isOutbound || !callers.contains($0.ends) }.sorted {
+            ($0.time, $0.tried) > ($1.time, $1.tried)
+        }
     }
 }

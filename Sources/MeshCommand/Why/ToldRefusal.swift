@@ -9,10 +9,12 @@ struct ToldRefusal {
     /// Of the newest one.
     var time: String
     var count = 1
-    /// The callee's configuration, where it runs on this host.
+    /// The callee's configuration, where it runs on this host or the domain keeps it.
     var callee: WorkloadConfiguration?
     /// No program has tried it: the sidecars have settled it beforehand, by a line of `calls`.
     var isForeseen = false
+    /// Nil for this one.
+    var host: String?
 
     var isOutbound: Bool { record.json["direction"].text == "outbound" }
 
@@ -62,7 +64,7 @@ struct ToldRefusal {
         let age = WallClock.seconds(rfc3339: time).map { Amount.span(seconds: max(0, now - $0)) + " ago" }
         let often = count > 1 ? " (\(count) times)" : ""
         let caller = name("src").map(\.description) ?? workload
-        let by = isOutbound ? "" : ", by \(workload)"
+        let by = (isOutbound ? "" : ", by \(workload)") + (host.map { ", on \($0)" } ?? "")
         let lines =
             [
                 "\(age ?? time): \(caller) \(isForeseen ? "would be" : "was") refused \(tried)\(often)\(by): \(rule)"
@@ -77,6 +79,23 @@ struct ToldRefusal {
             "from": record.json["src"]["identity"], "to": record.json["dst"]["identity"],
             "tried": .text(tried), "rule": .text(rule), "fix": fix.map(JSON.text) ?? .null,
             "count": .number(count),
+        ]).from(host)
+    }
+}
+
+extension ToldRefusal {
+    /// For `HostReports`.
+    var report: JSON {
+        .object([
+            "workload": .text(workload), "record": record.json, "foreseen": .bool(isForeseen),
+            "time": .text(time), "count": .number(count),
         ])
+    }
+
+    init(_ report: JSON, of host: String?) {
+        self.init(
+            workload: report["workload"].text ?? "", record: Flow(json: report["record"]),
+            time: report["time"].text ?? "",
+            count: report["count"].integer ?? 1, isForeseen: report["foreseen"].bool == true, host: host)
     }
 }

@@ -8,9 +8,9 @@ struct Why: Verb {
             What keeps a strong state from answering comes first. \
             Of a workload that all hosts may run, also what each host says to it, and so why it runs where it does. \
             Refusals are from the records, so of programs that have ended too. What was refused again is told once, with how \
-            often it came.
+            often it came. In a domain all hosts are asked.
 
-            Exit codes: 0 told, also where nothing was refused; 1 nothing here has ever had that name.
+            Exit codes: 0 told, also where nothing was refused; 1 nothing has ever had that name, or a host doesn't answer.
             """)
 
     @Argument(
@@ -21,6 +21,7 @@ struct Why: Verb {
 
     @Option(help: "At most this many.") var last: Int = 10
 
+    @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions
 
     func validate() throws {
@@ -31,54 +32,44 @@ struct Why: Verb {
 
     func answer() throws -> Answer {
         let paths = options.place.paths
-        let instances = try Instance.all(in: paths)
-        let kept = KeptRecords.all(in: paths)
-        let files = kept.filter { file in workload.map(file.isCalled) ?? true }
-        // One that runs and has no record yet was refused nothing.
         let placed = try workload.flatMap { try PlacedReasons($0, paths) }
-        if let placed, files.isEmpty { return placed.answer(json: options.json) }
-        if let workload, files.isEmpty, !instances.contains(where: { $0.isCalled(workload) }) {
+        var view = try DomainView(hosts, paths, about: workload) {
+            HostReports(paths: paths).knows(workload ?? "")
+        }
+        let reports = try view.gather(HostQuery(kind: .refusals, name: workload))
+        if let workload, placed == nil, !reports.contains(where: { $0.report["known"].bool == true }) {
+            view.tellWarning()
             throw Complaint(
                 "nothing here has had the name \"\(workload)\"",
-                fix: KnownNames(paths, instances).suggestion(for: workload) ?? "see mesh why without a name")
+                fix: KnownNames(paths, try Instance.all(in: paths)).suggestion(for: workload)
+                    ?? "see mesh why without a name")
         }
-        var refusals = RefusalList()
-        for file in files {
-            for flow in file.tail(bytes: Why.tailBytes) { refusals.add(flow, from: file) }
+        let refusals = reports.flatMap { host, report in
+            report["refusals"].list.map { ToldRefusal($0, of: host) }
         }
-        if let workload {
-            for file in kept.filter({ !$0.isCalled(workload) }).prefix(Why.callersMaximum) {
-                refusals.add(callsTo: workload, from: file, bytes: Why.tailBytes / 8)
-            }
-        }
-        for instance in instances { refusals.count(instance) }
-        let told = refusals.newestFirst.prefix(last).map { refusal in
+        let instances = try Instance.all(in: paths)
+        let told = RefusalList.toldOnce(refusals).prefix(last).map { refusal in
+            guard let callee = refusal.name("dst") else { return refusal }
             var refusal = refusal
             refusal.callee =
-                instances.first { $0.workload == refusal.name("dst")?.description }?.configuration
+                instances.first { $0.workload == callee.description }?.configuration
+                ?? (view.shared.contains(callee)
+                    ? StoredOrders.spec(of: callee, in: paths)?.readConfiguration() : nil)
             return refusal
         }
-        let troubled = instances.filter { instance in workload.map { instance.isCalled($0) } ?? true }
         if options.json {
-            var members = [JSON.Member(key: "refusals", value: .list(told.map(\.json)))]
-            if let placed { members.append(.init(key: "hosts", value: placed.json)) }
-            let troubles = troubled.compactMap(\.troubleJSON)
+            var members =
+                [JSON.Member(key: "refusals", value: .list(told.map(\.json)))] + (placed?.members ?? [])
+            let troubles = reports.flatMap { host, report in report["states"].list.map { $0.from(host) } }
             if !troubles.isEmpty { members.append(.init(key: "states", value: .list(troubles))) }
-            return Answer(text: "\(JSON.object(members))\n")
+            return view.completing(Answer(text: "\(JSON.object(members))\n"))
         }
-        let states = troubled.map(\.toldTrouble).joined()
-        guard !told.isEmpty else {
-            let whose = workload.map { " of \($0)" } ?? ""
-            return Answer(
-                text: (placed?.text ?? "") + states + Table.visible("No refusal\(whose) is on record.") + "\n"
-            )
-        }
+        let states = Table.visibleLines(reports.compactMap { $0.report["text"].text }.joined())
+        let none = Table.visible("No refusal\(workload.map { " of \($0)" } ?? "") is on record.") + "\n"
         let now = WallClock.now()
-        return Answer(text: (placed?.text ?? "") + states + told.map { $0.text(at: now) }.joined())
+        return view.completing(
+            Answer(
+                text: (placed?.text ?? "") + states
+                    + (told.isEmpty ? none : told.map { $0.text(at: now) }.joined())))
     }
-
-    /// Of each file: some hundred records.
-    private static let tailBytes = 1 << 18
-    /// Files of other workloads that are searched for calls to the named one, the last written first.
-    private static let callersMaximum = 64
 }

@@ -10,6 +10,7 @@ import Transport
 protocol NeighbourLinkDelegate: AnyObject {
     func established(_ link: NeighbourLink)
     func received(_ message: NodeMessage, from link: NeighbourLink)
+    func heard(_ time: WallTime, of host: Certificate)
     /// Once for each link, with the reason for the log.
     func closed(_ link: NeighbourLink, reason: String)
 }
@@ -30,6 +31,8 @@ final class NeighbourLink: ChannelInboundHandler {
     /// Also before there is a connection, which is closed when it comes then.
     private var isClosing = false
     private(set) var wasEstablished = false
+    private var hasHeardClock = false
+    private var tellsClockAt = Now.current().monotonic + Limits.pingSpan
     /// About managers, as the neighbour has told them.
     var statements: [[UInt8]] = []
 
@@ -95,7 +98,14 @@ final class NeighbourLink: ChannelInboundHandler {
             wasEstablished = true
             delegate?.established(self)
         }
-        for message in messages { delegate?.received(message, from: self) }
+        tellClock()
+        for message in messages {
+            if case .clock(let time) = message, let host = session.peer {
+                delegate?.heard(time, of: host)
+            } else {
+                delegate?.received(message, from: self)
+            }
+        }
     }
 
     /// What a neighbour doesn't read in time is told anew when it connects again.
@@ -110,7 +120,15 @@ final class NeighbourLink: ChannelInboundHandler {
         close(isRefused ? othersReason : "\(error)")
     }
 
+    /// Of the handshake, which a wrong clock may have ended.
+    private func tellClock() {
+        guard !hasHeardClock, let (host, time) = session.peerClock else { return }
+        hasHeardClock = true
+        delegate?.heard(time, of: host)
+    }
+
     func channelInactive(context: ChannelHandlerContext) {
+        tellClock()
         timer?.cancel()
         timer = nil
         let delegate = delegate
@@ -147,7 +165,14 @@ final class NeighbourLink: ChannelInboundHandler {
             in: .nanoseconds(Int64(clamping: span.nanoseconds) + 1_000_000)
         ) {
             self.timer = nil
-            self.attempt { now throws(SessionError) in try self.session.passTime(at: now) }
+            self.attempt { now throws(SessionError) in
+                // On an idle link it takes the place of the ping.
+                if self.session.isEstablished, self.tellsClockAt <= now.monotonic {
+                    self.tellsClockAt = now.monotonic + Limits.pingSpan
+                    try self.session.send(.clock(now.wall), at: now)
+                }
+                try self.session.passTime(at: now)
+            }
         }
     }
 }

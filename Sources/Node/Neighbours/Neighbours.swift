@@ -396,6 +396,11 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         delegate.handleNeighbour(.neighbourSaid(link.neighbour, message))
     }
 
+    func heard(_ time: WallTime, of host: Certificate) {
+        guard case .host(let name)? = host.subject else { return }
+        delegate.handleNeighbour(.hostClock(name, issuerKeyID: host.issuerKeyID, time))
+    }
+
     func closed(_ link: NeighbourLink, reason: String) {
         links[link.neighbour] = nil
         handshakes.leave(link.neighbour)

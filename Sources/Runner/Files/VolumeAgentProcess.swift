@@ -1,4 +1,4 @@
-// Keeps `mesh volume-agent` running once there are backups to make, sites to serve, or volumes in a domain of several hosts. It does that work
+// Keeps `mesh host-agent` running once there are backups to make, sites to serve, or other hosts to answer. It does that work
 // outside of the runner's loop, and ends with the runner.
 
 import CLinuxShims
@@ -27,11 +27,7 @@ struct VolumeAgentProcess {
         var isNeeded = VolumeAgentProcess.hasBackups(own) || VolumeAgentProcess.hasSites(own)
         if let domain, now >= looksAt {
             looksAt = now + .milliseconds(500)
-            let hosts = domain.placer.allHosts
-            let hasData = hosts.contains {
-                !$0.volumes.isEmpty || !$0.details.volumeRecords.isEmpty
-            }
-            if hasData && hosts.count > 1 || VolumeAgentProcess.hasBackups(domain) { isNeeded = true }
+            if !domain.placer.others.isEmpty || VolumeAgentProcess.hasBackups(domain) { isNeeded = true }
             if VolumeAgentProcess.hasSites(domain) { isNeeded = true }
         }
         if isNeeded { process = VolumeAgentProcess.start(launch) }
@@ -53,7 +49,7 @@ struct VolumeAgentProcess {
             "MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)",
             "PATH=/usr/local/bin:/usr/bin:/bin",
         ]
-        let arguments = CStrings([String(program), "volume-agent"])
+        let arguments = CStrings([String(program), "host-agent"])
         let variables = CStrings(Launch.merged([launch.environment, own]))
         defer {
             arguments.free()

@@ -21,6 +21,7 @@ extension Runner {
             if let placing {
                 placing.ownNames = Set(own.works.keys)
                 tellPorts(placing, at: now)
+                showInstances(placing, at: now)
                 hasActed = place(placing, at: now) || hasActed
                 own.meetNeeds(by: placing)
                 tellStore(placing, at: now)

@@ -99,6 +99,7 @@ extension Driver {
             tellOfHiddenEgress()
             if new.records == .required { records.begin() }
             exportSpans()
+            RecordSweeper.note(new.rights, in: paths)
             do {
                 try InstanceFile.write(new.encoded(), to: instanceFolder + "/" + MeshPaths.configurationName)
             } catch {

@@ -214,7 +214,7 @@ final class Driver {
             fileBytes: configuration.recordBound.fileBytes,
             sweeper: RecordSweeper(
                 paths: paths, workload: configuration.workload, instance: launch.instance,
-                bound: configuration.recordBound),
+                bound: configuration.recordBound, rights: configuration.rights),
             signer: RecordSigner(instance: launch.instance, incarnation: launch.incarnation),
             warn: { logger.error("\($0)") },
             pressed: { isPressed in

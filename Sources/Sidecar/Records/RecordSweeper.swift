@@ -2,6 +2,7 @@
 //
 //   STATE/records/NAMESPACE/NAME/INSTANCE.jsonl[.N]
 //                               /kept               how much, where the workload's config says it
+//                .rights/NAMESPACE.NAME             `WorkloadConfiguration.rights` of the last instance
 //                .swept                             when all workloads were last looked at
 //
 // Those that run have a folder in the runtime folder, and hold a lock on the file that they write.
@@ -15,9 +16,14 @@ struct RecordSweeper {
     private let workload: WorkloadName
     private let instance: String
     private let bound: RecordBound
+    private let rights: WorkloadConfiguration?
     private var last: MonotonicTime?
 
-    init(paths: MeshPaths, workload: WorkloadName, instance: InstanceID, bound: RecordBound) {
+    init(
+        paths: MeshPaths, workload: WorkloadName, instance: InstanceID, bound: RecordBound,
+        rights: WorkloadConfiguration? = nil
+    ) {
+        self.rights = rights
         (self.paths, self.workload, self.instance, self.bound) = (paths, workload, "\(instance)", bound)
     }
 
@@ -29,7 +35,10 @@ struct RecordSweeper {
     /// - Returns: what was removed.
     mutating func sweep(isUrgent: Bool, at now: Now) -> [RecordRemoval] {
         if let last, !isUrgent, now.monotonic < last + RecordSweeper.pause { return [] }
-        if last == nil { noteBound() }
+        if last == nil {
+            noteBound()
+            if let rights { RecordSweeper.note(rights, in: paths) }
+        }
         last = now.monotonic
         let seconds = now.wall.seconds
         var places = ["\(workload)"]
@@ -52,12 +61,19 @@ struct RecordSweeper {
         let over = sweep.over(Array(files.keys), at: seconds).filter { remove($0, files[$0] ?? []) }
         for place in Set(over.map(\.workload)).subtracting(["\(workload)"]) {
             if RecordSweeper.list("\(root)/\(place)") == ["kept"] { unlink("\(root)/\(place)/kept") }
-            rmdir("\(root)/\(place)")
+            if rmdir("\(root)/\(place)") == 0 { unlink(paths.rightsFile(place)) }
         }
         return RecordRemoval.all(of: over)
     }
 
     private static let pause = MonotonicTime.Span.seconds(3600)
+
+    static func note(_ rights: WorkloadConfiguration, in paths: MeshPaths) {
+        let (path, bytes) = (paths.rightsFile("\(rights.workload)"), rights.encoded())
+        guard InstanceFile.read(path) != bytes else { return }
+        try? RecordFile.makeFolder(of: path)
+        try? InstanceFile.write(bytes, to: path)
+    }
 
     // MARK: Bounds
 

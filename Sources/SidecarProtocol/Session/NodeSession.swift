@@ -40,6 +40,8 @@ package struct NodeSession {
     package private(set) var peerIssuer: Certificate?
     /// About managers, from the peer's handshake; also where the peer wasn't trusted. Nothing of them is checked.
     package private(set) var offeredStatements: [[UInt8]] = []
+    /// The other host's time, from its handshake; also where only the clocks kept it from being trusted.
+    package private(set) var peerClock: (host: Certificate, time: WallTime)?
     /// Less than one unit.
     private var input: [UInt8] = []
     private var output: [UInt8] = []
@@ -152,7 +154,7 @@ package struct NodeSession {
 
     private mutating func take(_ unit: [UInt8], at now: Now) throws(SessionError) -> NodeMessage? {
         switch phase {
-        case .awaitingFirstFlight: try answer(FirstFlight(parsing: unit))
+        case .awaitingFirstFlight: try answer(FirstFlight(parsing: unit), at: now)
         case .awaitingMessage2(var state):
             let proof = try read(unit, &state)
             let offered = Preamble.versions
@@ -160,7 +162,7 @@ package struct NodeSession {
                 throw .version(chosen: offered.upperBound, peer: proof.versions)
             }
             let certificate = try verify(proof, state, at: now)
-            appendUnit(try write(ownProof.encoded, &state))
+            appendUnit(try write(ownProof(at: now).encoded, &state))
             establish(state, certificate, at: now)
         case .awaitingMessage3(var state):
             let proof = try read(unit, &state)
@@ -247,7 +249,7 @@ package struct NodeSession {
 // MARK: - The handshake
 
 extension NodeSession {
-    private mutating func answer(_ flight: FirstFlight) throws(SessionError) {
+    private mutating func answer(_ flight: FirstFlight, at now: Now) throws(SessionError) {
         let preamble = flight.preamble
         guard preamble.pattern == .xx else { throw .malformedPreamble }
         guard preamble.domain == credential.bundle.id else { throw .otherDomain }
@@ -259,13 +261,14 @@ extension NodeSession {
             pattern: .XX, initiator: false, prologue: preamble.encoded, s: credential.staticKey,
             e: makeEphemeral(), rs: nil)
         do { _ = try state.readMessage(flight.message) } catch { throw .handshake(error) }
-        appendUnit(try write(ownProof.encoded, &state))
+        appendUnit(try write(ownProof(at: now).encoded, &state))
         phase = .awaitingMessage3(state)
     }
 
-    private var ownProof: PeerProof {
+    private func ownProof(at now: Now) -> PeerProof {
         var proof = PeerProof(credential, versions: Preamble.versions)
         proof.statements = credential.bundle.roster.statements.map(\.encoded)
+        proof.time = now.wall
         return proof
     }
 
@@ -286,12 +289,24 @@ extension NodeSession {
     }
 
     /// Who the peer is, if it is another host of our domain.
-    private func verify(
+    private mutating func verify(
         _ proof: PeerProof, _ state: HandshakeState, at now: Now
     ) throws(SessionError) -> VerifiedIdentity {
         guard let staticKey = state.remoteStaticKey else { throw .handshake(.missingKey(.s)) }
-        let verified = try proof.verified(
-            by: credential.bundle, staticKey: staticKey, expected: nil, at: now.wall)
+        let verified: VerifiedIdentity
+        do {
+            verified = try proof.verified(
+                by: credential.bundle, staticKey: staticKey, expected: nil, at: now.wall)
+            peerClock = proof.time.map { (verified.certificate, $0) }
+        } catch {
+            if let time = proof.time,
+                let then = try? proof.verified(
+                    by: credential.bundle, staticKey: staticKey, expected: nil, at: time)
+            {
+                peerClock = (then.certificate, time)
+            }
+            throw error
+        }
         let found = "\(verified.identity)"
         guard verified.certificate.kind == .host else {
             throw .otherIdentity(expected: "a host of \(credential.bundle.trustDomain)", found: found)

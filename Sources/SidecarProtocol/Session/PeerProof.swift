@@ -3,7 +3,7 @@
 import Primitives
 
 /// Canonical CBOR: 0 and 1 the range of versions, 2 the leaf, 3 its chain (one issuer), 64 further ciphers of
-/// records, where there are any; between nodes 100, the statements about managers.
+/// records, where there are any; between nodes 100, the statements about managers, and 180, the sender's time.
 struct PeerProof {
     var versions: ClosedRange<UInt8>
     var certificate: [UInt8]
@@ -11,6 +11,7 @@ struct PeerProof {
     var issuer: [UInt8]
     var ciphers: RecordCiphers
     var statements: [[UInt8]] = []
+    var time: WallTime?
 
     init(_ credential: Credential, versions: ClosedRange<UInt8>, ciphers: RecordCiphers = []) {
         (self.versions, self.ciphers) = (versions, ciphers)
@@ -26,6 +27,7 @@ struct PeerProof {
         fields[3] = .array([.bytes(issuer)])
         if !ciphers.isEmpty { fields[64] = .unsigned(ciphers.rawValue) }
         if !statements.isEmpty { fields[100] = .array(statements.map { .bytes($0) }) }
+        if let time { fields[180] = .unsigned(UInt64(clamping: time.milliseconds)) }
         return fields.item.encoded()
     }
 
@@ -43,6 +45,9 @@ struct PeerProof {
             issuer = issuers[0]
             ciphers = RecordCiphers(rawValue: fields[64] == nil ? 0 : try fields.unsigned(64, "ciphers"))
             if fields[100] != nil { statements = try fields.byteStrings(100, "statements") }
+            if case .unsigned(let stated)? = fields[180], stated <= Limits.wallTimeMaximum {
+                time = WallTime(milliseconds: Int64(stated))
+            }
         } catch { throw .handshakePayload(error) }
     }
 

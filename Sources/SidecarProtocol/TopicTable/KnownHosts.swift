@@ -18,6 +18,9 @@ package struct KnownHost: Hashable, Sendable {
     /// Of its operator's and its policy key, by which it may operate the domain; empty where it has none.
     package var keyIDs: [[UInt8]] = []
 
+    /// Seconds by which its clock was ahead of this host's when it last told it; 0 for less than two.
+    package var clockAhead: Int64 = 0
+
     /// Whether it can do all that the first host can, but let others in.
     package var mayOperate: Bool { keyIDs.count > 1 }
 
@@ -56,6 +59,12 @@ package struct KnownHosts: Sendable {
         return known != before
     }
 
+    mutating func note(_ time: WallTime, of name: String, issuerKeyID: [UInt8], at now: WallTime) {
+        guard hosts[name]?.issuerKeyID == issuerKeyID else { return }
+        let ahead = time.milliseconds &- now.milliseconds
+        hosts[name]?.clockAhead = ahead.magnitude < 2_000 ? 0 : (ahead &+ ahead.signum() * 500) / 1_000
+    }
+
     /// - Returns: whether there were such hosts.
     package mutating func forget(issuers keyIDs: Set<[UInt8]>) -> Bool {
         let count = hosts.count
@@ -87,7 +96,8 @@ extension KnownHosts {
         else { throw .unexpected(field: "known hosts") }
         self.domain = domain
         for item in items {
-            let host = try KnownHost(item)
+            var host = try KnownHost(item)
+            host.clockAhead = 0
             hosts[host.name] = host
         }
     }
@@ -95,12 +105,13 @@ extension KnownHosts {
 
 extension KnownHost {
     var item: CBOR {
-        .array([
-            .text(name), .bytes(issuerKeyID), .array(endpoints.map { .bytes($0.packed) }), .text(version),
-            .unsigned(UInt64(clamping: firstSeen.milliseconds)),
-            .unsigned(UInt64(clamping: lastSeen.milliseconds)), .bool(isHere), .bool(isOwn),
-            .bytes(keyIDs.flatMap { $0 }),
-        ])
+        .array(
+            [
+                .text(name), .bytes(issuerKeyID), .array(endpoints.map { .bytes($0.packed) }), .text(version),
+                .unsigned(UInt64(clamping: firstSeen.milliseconds)),
+                .unsigned(UInt64(clamping: lastSeen.milliseconds)), .bool(isHere), .bool(isOwn),
+                .bytes(keyIDs.flatMap { $0 }),
+            ] + (clockAhead == 0 ? [] : [.unsigned(clockAhead.magnitude), .bool(clockAhead > 0)]))
     }
 
     init(_ item: CBOR) throws(CBORError) {
@@ -117,6 +128,9 @@ extension KnownHost {
         lastSeen = WallTime(milliseconds: Int64(last))
         (self.isHere, self.isOwn) = (isHere, isOwn)
         if parts.count > 8, case .bytes(let bytes) = parts[8] { keyIDs = KnownHost.keyIDs(bytes) }
+        if parts.count > 10, case .unsigned(let seconds) = parts[9] {
+            clockAhead = Int64(clamping: seconds) * (parts[10] == .bool(true) ? 1 : -1)
+        }
     }
 
     /// As the announcement's extension has them.

@@ -69,6 +69,8 @@ package enum NodeMessage: Hashable, Sendable {
     /// This node's trust bundle has got this number. A sidecar with an older one renews its certificate. A neighbour
     /// tells again what this node may have refused.
     case trust(sequence: UInt64)
+    /// Between nodes: the sender's time, so that clocks that differ can be named.
+    case clock(WallTime)
     case unknown(kind: UInt64)
 }
 
@@ -260,6 +262,7 @@ extension NodeMessage {
             case .news(let message): [.unsigned(48)] + message.items
             case .manager(let statement): [.unsigned(50), .bytes(statement)]
             case .trust(let sequence): [.unsigned(51), .unsigned(sequence)]
+            case .clock(let time): [.unsigned(90), .unsigned(UInt64(clamping: time.milliseconds))]
             case .unknown(let kind): [.unsigned(kind)]
             }
         return CBOR.array(items).encoded()
@@ -317,6 +320,9 @@ extension NodeMessage {
             self = .manager(
                 statement: try fields.bytes(0, "statement", maximum: Limits.managerStatementBytesMaximum))
         case 51: self = .trust(sequence: try fields.unsigned(0, "number of the bundle"))
+        case 90:
+            self = .clock(
+                WallTime(milliseconds: Int64(min(try fields.unsigned(0, "time"), Limits.wallTimeMaximum))))
         default: self = .unknown(kind: kind)
         }
     }

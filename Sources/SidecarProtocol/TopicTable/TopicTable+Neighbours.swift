@@ -71,7 +71,7 @@ extension TopicTable {
         case .renewed(let certificate): effects.append(.takeIssuer(certificate))
         case .news(let message): heard(message, neighbour, at: now, effects: &effects)
         case .trust: tellAgain(neighbour, at: now, effects: &effects)
-        case .refused, .status, .hosts, .reachable, .manager, .unknown: break
+        case .refused, .status, .hosts, .reachable, .manager, .clock, .unknown: break
         }
     }
 

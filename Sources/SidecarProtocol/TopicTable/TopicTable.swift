@@ -54,6 +54,8 @@ package struct TopicTable: Sendable {
         case greeted(HostGreeting)
         /// A neighbour's host, by its certificate: it has come, or gone.
         case hostIsLinked(String, issuerKeyID: [UInt8], Bool)
+        /// A host has told its time.
+        case hostClock(String, issuerKeyID: [UInt8], WallTime)
         /// It was sought, and isn't found.
         case hostIsSilent(String)
         /// The hosts that an earlier node knew; after `trust`.
@@ -217,6 +219,8 @@ package struct TopicTable: Sendable {
         case .greeted(let greeting): greeted(greeting, at: now, effects: &effects)
         case .hostIsLinked(let name, let keyID, let isLinked):
             hostIsLinked(name, issuerKeyID: keyID, isLinked, at: now, effects: &effects)
+        case .hostClock(let name, let keyID, let time):
+            knownHosts?.note(time, of: name, issuerKeyID: keyID, at: now.wall)
         case .hostIsSilent(let name): isSilent(name, at: now, effects: &effects)
         case .savedHosts(let bytes): savedHosts(bytes)
         case .reachable(let endpoints): reachable(at: endpoints, effects: &effects)

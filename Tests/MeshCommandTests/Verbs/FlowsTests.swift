@@ -81,18 +81,21 @@ import Testing
         let name = "state/records/default/web/3f9a.jsonl"
         let line = FlowsTests.record("open", id: FlowsTests.id, time: "t1") + "\n"
         _ = try mesh.write(line, to: name)
-        var watch = FlowWatch(paths: mesh.paths, workload: nil, json: false)
-        #expect(watch.news() == "")
+        var watch = FlowWatch(paths: mesh.paths, workload: nil)
+        func lines() -> String {
+            watch.records().map(Flow.init).map { FlowTable.line($0, seenBy: $0.teller) }.joined()
+        }
+        #expect(lines() == "")
         _ = try mesh.write(line + line.prefix(20), to: name)
-        #expect(watch.news() == "")
+        #expect(lines() == "")
         _ = try mesh.write(line + line, to: name)
         #expect(
-            watch.news().hasPrefix("t1  open  default/web: default/client 198.18.9.9:40000 -> default/web "))
-        #expect(watch.news() == "")
+            lines().hasPrefix("t1  open  default/web: default/client 198.18.9.9:40000 -> default/web "))
+        #expect(lines() == "")
         _ = try mesh.write(line, to: "state/records/default/api/aaaa.jsonl")
-        #expect(watch.news().contains("default/api:"))
+        #expect(lines().contains("default/api:"))
         _ = try mesh.write(line, to: name)
-        #expect(watch.news().contains("default/web:"))
+        #expect(lines().contains("default/web:"))
     }
 
     @Test("--watch and --ended exclude each other, and --last has bounds")

@@ -272,6 +272,7 @@ struct DataTests {
             try await eventually("both services on b", within: Self.slow) {
                 try JSON(parsing: try await b.mesh("ps", "--json").output)["workloads"].list.count {
                     $0["workload"].text?.hasPrefix("bank/") == true && $0["state"].text == "running"
+                        && $0["host"].text == nil
                 } == 2
             }
             try await succeed(b, "volume", "backup", "bank/data", "data.tar")

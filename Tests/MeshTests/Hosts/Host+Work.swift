@@ -16,11 +16,11 @@ extension Host {
         try mesh.write("mesh: 1\nworkload: \(name)\n" + lines.map { $0 + "\n" }.joined(), to: name + ".yaml")
     }
 
-    /// The rows of `mesh ps`.
+    /// This host's rows of `mesh ps`.
     func rows(in bin: String? = nil) async throws -> [JSON] {
         let outcome = try await start([bin.map { $0 + "/mesh" } ?? "mesh", "ps", "--json"], as: "ps")
             .outcome()
-        return try JSON(parsing: outcome.output)["workloads"].list
+        return try JSON(parsing: outcome.output)["workloads"].list.filter { $0["host"].text == nil }
     }
 
     /// The launcher of each instance that runs here, by `NAMESPACE/NAME.NUMBER`.

@@ -29,7 +29,10 @@ struct HostGatewayTests {
     private func openers(_ host: Host) async throws -> [String] {
         try JSON(parsing: try await host.mesh("status", "--json").output)["instances"].list
             .compactMap { $0["workload"].text }
-            .filter { $0.hasPrefix("mesh/") && $0 != "mesh/hosts" && !$0.hasPrefix("mesh/image") }.sorted()
+            .filter {
+                $0.hasPrefix("mesh/") && $0 != "mesh/hosts" && !$0.hasPrefix("mesh/image")
+                    && !$0.hasPrefix("mesh/agent")
+            }.sorted()
     }
 
     @Test("one gateway opens a lone host's ports, says which are taken, and ends with the last of them")

@@ -34,7 +34,7 @@ struct LostHostTests {
     private func keepsAlone(_ name: String, _ host: Host) async throws -> Bool {
         let answer = try await host.mesh("ps", "--json")
         return try JSON(parsing: answer.output)["workloads"].list.contains {
-            $0["workload"].text == "default/\(name)"
+            $0["workload"].text == "default/\(name)" && $0["host"].text == nil
         }
     }
 

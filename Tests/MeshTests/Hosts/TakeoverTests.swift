@@ -100,7 +100,7 @@ struct TakeoverTests {
     }
 
     private func hasAgents(_ hosts: [Host]) async throws -> Bool {
-        try await hosts[1].mesh.host("grep", "-rqsa", "volumes-b", hosts[1].mesh.runtime + "/instances")
+        try await hosts[1].mesh.host("grep", "-rqsa", "agent-b", hosts[1].mesh.runtime + "/instances")
             .isSuccess
     }
 

@@ -1,9 +1,9 @@
-// `mesh volume-agent`: this host's part in copying, moving and backing up volumes. The runner starts it once there are
+// `mesh host-agent`: this host's part in copying, moving and backing up volumes. The runner starts it once there are
 // backups to make, sites to serve, or volumes in a domain of several hosts, and it ends with the runner.
 //
 // Theory of operation
 //
-//   It listens as `mesh/volumes-HOST`, and compares the orders with this host's volumes every two seconds. Each connection
+//   It listens as `mesh/agent-HOST`, and compares the orders with this host's volumes every two seconds. Each connection
 //   and each job has a process of its own, so that a slow disk or host holds up nothing else. All state is on the disk.
 
 import CLinuxShims
@@ -14,7 +14,7 @@ import SidecarProtocol
 
 final class VolumeAgent {
     /// No verb of the command's own.
-    static let verb = "volume-agent"
+    static let verb = "host-agent"
     private static let lookMilliseconds = 2_000
     private static let renewalMilliseconds = 60_000
     private static let retryMilliseconds = 15_000
@@ -30,8 +30,8 @@ final class VolumeAgent {
     }
 
     private let paths = MeshPaths.current()
-    /// Empty, and without a socket, while this host is alone.
     private var host = ""
+    /// Nil while this host is alone.
     private var socket: VolumeSocket?
     private var jobs: [String: Job] = [:]
     private var connections: Set<pid_t> = []
@@ -50,7 +50,7 @@ final class VolumeAgent {
 
     private static func log(_ subject: String, _ error: any Error) { log("\(subject): \(Complaint(error))") }
 
-    private static func log(_ line: String) {
+    static func log(_ line: String) {
         StandardError.write(Table.visible("\(WallClock.rfc3339(WallClock.now())) \(line)") + "\n")
     }
 
@@ -62,7 +62,7 @@ final class VolumeAgent {
             }
             poll(&polled, 2, Int32(clamping: max(0, looksAt - monotonicMilliseconds())))
             guard polled[1].revents == 0 else {
-                throw Complaint("mesh/volumes-\(host) has ended", fix: "it is started again")
+                throw Complaint("mesh/agent-\(host) has ended", fix: "it is started again")
             }
             reap()
             if polled[0].revents != 0 { accept() }
@@ -72,7 +72,7 @@ final class VolumeAgent {
             // The host has left its domain.
             if socket != nil, ImageHost.ownName(paths) != host { return }
             do { try look() } catch { VolumeAgent.log("volumes", error) }
-            if isAlert { looksAt -= VolumeAgent.lookMilliseconds * 3 / 4 }
+            if isAlert || socket == nil && !host.isEmpty { looksAt -= VolumeAgent.lookMilliseconds * 3 / 4 }
         }
     }
 
@@ -140,11 +140,11 @@ final class VolumeAgent {
         for group in known where socket != nil && BackupKey.isMissing(for: group, paths) {
             start("the key of \(group.title)") { try BackupKey.needed(for: group, paths) }
         }
+        host = own ?? ""
         guard let domain = DomainHosts.ofVolumes(paths), let own else { return }
         let hosts = try domain.all()
         try takeOver(known.filter { !$0.home.isEmpty }, hosts, domain)
         if socket == nil, hosts.count > 1 { socket = try VolumeSocket(listeningAs: own, paths) }
-        host = own
         try look(at: known.filter { !$0.home.isEmpty }, hosts)
     }
 
@@ -230,7 +230,7 @@ enum VolumeProcesses {
     static func runIfNamed(_ words: [String]) {
         switch words.first {
         case VolumeAgent.verb: VolumeAgent.run()
-        case VolumeSocket.verb: VolumeSocket.run(calling: words.dropFirst().first)
+        case VolumeSocket.verb: VolumeSocket.run(isCaller: words.count > 1)
         case SnapshotWorker.verb: SnapshotWorker.run(Array(words.dropFirst()))
         default: return
         }

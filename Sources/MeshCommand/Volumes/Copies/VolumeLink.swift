@@ -50,11 +50,19 @@ final class VolumeLink {
     private(set) var peer: VolumePeer!
     private var transport: NoiseTransport
     private var socket: VolumeSocket?
+    private let isCaller: Bool
+    /// The peer's issuer's, then its operator's key's.
+    private var proved: [Certificate] = []
 
     convenience init(to host: String, _ paths: MeshPaths) throws {
-        let socket = try VolumeSocket(calling: host, paths)
-        try self.init(socket.descriptor, isCaller: true, paths)
+        let socket = try VolumeSocket(calling: [host], paths)
+        try self.init(try socket.dial(host), to: host, paths)
         self.socket = socket
+    }
+
+    /// - Parameter descriptor: is closed with the link.
+    convenience init(_ descriptor: Int32, to host: String, _ paths: MeshPaths) throws {
+        try self.init(descriptor, isCaller: true, paths)
         guard peer.host == host else {
             throw Complaint(
                 "\(peer.host) answers in its place", fix: "look at that host, and remove it if in doubt")
@@ -62,6 +70,7 @@ final class VolumeLink {
     }
 
     init(_ descriptor: Int32, isCaller: Bool, _ paths: MeshPaths) throws {
+        self.isCaller = isCaller
         _ = prepareBulkCipher()
         var on: Int32 = 1
         setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
@@ -81,6 +90,8 @@ final class VolumeLink {
         try prove(isCaller: isCaller, paths)
     }
 
+    deinit { if isCaller { close(stream.descriptor) } }
+
     private func prove(isCaller: Bool, _ paths: MeshPaths) throws {
         guard let files = try TrustFiles(paths), let issuer = files.issuer else {
             throw Complaint("this host is in no domain", fix: "see mesh hosts")
@@ -93,24 +104,32 @@ final class VolumeLink {
         var proofs = [proof(issuer, SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile)))]
         if isCaller, let key = try OperatorKey.own(paths) { proofs.append(proof(key.certificate, key.key)) }
         try send(CBOR.array(proofs).encoded())
-        let proved = VolumeLink.certificates(
+        proved = VolumeLink.certificates(
             in: try receive(atMost: VolumeLink.recordBytes),
             signing: transport.handshakeHash + [isCaller ? 0 : 1])
-        let revoked = HeldPolicy.revokedKeyIDs(paths)
-        guard let first = proved.first,
-            var other = VolumePeer(issuer: first, files.bundle, revoked: revoked, at: KeyFiles.now())
-        else { throw Complaint("it has no valid certificate of this domain", fix: "see mesh hosts") }
-        for key in proved.dropFirst()
-        where OperatorKey.objection(key, key.signingKey, files.bundle, revoked) == nil {
-            other.operates += key.contents.names
-        }
-        peer = other
+        try checkPeer(paths)
         // A transfer from a lost home must not keep the copy locked when a takeover needs it.
-        stream.isPeerAlive = { [host = other.host] in
+        stream.isPeerAlive = { [host = peer.host] in
             let known = try? DomainHosts.running(paths)?.all()
             return known?.first { $0.sheet.host == host }?.isAlive ?? true
         }
     }
+
+    /// Judges the peer's certificates by the trust bundle and the policy of this moment.
+    func checkPeer(_ paths: MeshPaths) throws {
+        let revoked = HeldPolicy.revokedKeyIDs(paths)
+        guard let bundle = try TrustFiles(paths)?.bundle, let first = proved.first,
+            var other = VolumePeer(issuer: first, bundle, revoked: revoked, at: KeyFiles.now())
+        else { throw Complaint("it has no valid certificate of this domain", fix: "see mesh hosts") }
+        for key in proved.dropFirst() where OperatorKey.objection(key, key.signingKey, bundle, revoked) == nil
+        {
+            other.operates += key.contents.names
+        }
+        peer = other
+    }
+
+    /// For a caller that watches the peer's life itself.
+    func stopWatchingPeer() { stream.isPeerAlive = nil }
 
     /// The certificates whose keys have signed this very body.
     static func certificates(in proofs: [UInt8], signing body: [UInt8]) -> [Certificate] {

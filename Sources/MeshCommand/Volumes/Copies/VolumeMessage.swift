@@ -24,6 +24,8 @@ enum VolumeMessage: Equatable {
     case repository(volume: String, keyID: String)
     /// A `SiteExchange.Message`, which `bytes` answers with another.
     case sites([UInt8])
+    /// A `HostQuery`. Its answers come as `bytes`, until `done`.
+    case query([UInt8])
 
     case done
     case more
@@ -54,6 +56,7 @@ enum VolumeMessage: Equatable {
             case .key(let volume): [.unsigned(62), .text(volume)]
             case .repository(let volume, let id): [.unsigned(63), .text(volume), .text(id)]
             case .sites(let bytes): [.unsigned(125), .bytes(bytes)]
+            case .query(let bytes): [.unsigned(90), .bytes(bytes)]
             case .done: [.unsigned(20)]
             case .more: [.unsigned(21)]
             case .blocks(let files): [.unsigned(22), .array(files.map { .array($0.map { .unsigned($0) }) })]
@@ -87,6 +90,7 @@ enum VolumeMessage: Equatable {
         case (.unsigned(63), .text(let volume), .text(let id), _):
             self = .repository(volume: volume, keyID: id)
         case (.unsigned(125), .bytes(let bytes), _, _): self = .sites(bytes)
+        case (.unsigned(90), .bytes(let bytes), _, _): self = .query(bytes)
         case (.unsigned(20), _, _, _): self = .done
         case (.unsigned(21), _, _, _): self = .more
         case (.unsigned(22), .array(let files), _, _): self = .blocks(try files.map(VolumeMessage.numbers))

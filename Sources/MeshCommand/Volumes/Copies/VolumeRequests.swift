@@ -22,6 +22,9 @@ struct VolumeRequests {
         defer { requests?.resume() }
         while let bytes = try? link.receive(atMost: SnapshotIndex.bytesMaximum) {
             do {
+                if case .query(let query) = try VolumeMessage(canonical: bytes) {
+                    return try QueryServer(link, paths).serve(try HostQuery(query))
+                }
                 var current = try requests ?? VolumeRequests(link, paths)
                 defer { requests = current }
                 try link.send(try current.answer(try VolumeMessage(canonical: bytes)))
@@ -64,7 +67,7 @@ struct VolumeRequests {
             return try BackupKey.answer(to: link.peer, for: try hosts.group(withVolume: volume), paths)
         case .repository(let volume, let id): try HeldRepository.serve(volume, keyID: id, over: link, hosts)
         case .sites(let bytes): return try SiteExchange.answer(bytes, from: link.peer, paths)
-        case .bytes, .done, .more, .blocks, .renewed, .refused: throw VolumeMessage.unexpected
+        case .query, .bytes, .done, .more, .blocks, .renewed, .refused: throw VolumeMessage.unexpected
         }
         return .done
     }

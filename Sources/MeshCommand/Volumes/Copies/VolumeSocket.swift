@@ -1,6 +1,6 @@
 // Sockets of the mesh for a process that stays outside of it, since it needs the host's volumes and processes.
 //
-// A small workload makes the socket behind its sidecar, hands it over its channel, and lives until the channel is closed.
+// A small workload makes the sockets behind its sidecar, hands them over, and lives until the channel is closed.
 
 import CLinuxShims
 import Glibc
@@ -8,33 +8,52 @@ import SidecarProtocol
 
 final class VolumeSocket {
     /// No verb of the command's own.
-    static let verb = "volume-socket"
+    static let verb = "host-socket"
     private static let port: UInt16 = 5_001
-    private static let caller = "mesh/volume-call"
+    private static let prefix = "agent-"
+    private static let caller = "mesh/host-call"
 
     let launch: ForwardLaunch
+    /// The listener; -1 for a caller.
     private(set) var descriptor: Int32 = -1
 
-    /// At which other hosts call this one: `mesh/volumes-HOST`.
-    convenience init(listeningAs host: String, _ paths: MeshPaths) throws {
+    /// Whether a workload is one of the two that carry these connections.
+    static func isCarrier(_ workload: String) -> Bool {
+        workload == caller || workload.hasPrefix("mesh/" + prefix)
+    }
+
+    /// At which other hosts call this one: `mesh/agent-HOST`.
+    init(listeningAs host: String, _ paths: MeshPaths) throws {
         let options = ["--serve", "\(VolumeSocket.port)", "--accept", VolumeSocket.caller]
-        try self.init("mesh/volumes-\(host)", options, [], paths)
+        launch = try VolumeSocket.start("mesh/\(VolumeSocket.prefix)\(host)", options, [], paths, tries: 3)
+        descriptor = try VolumeSocket.receive(from: launch.channel, milliseconds: 20_000)
     }
 
-    convenience init(calling host: String, _ paths: MeshPaths) throws {
-        let callee = "volumes-\(host)"
-        let port = VolumeSocket.port
-        try self.init(
-            VolumeSocket.caller, ["--call", "mesh/\(callee):\(port)"], ["\(callee).mesh:\(port)"], paths)
+    /// One sidecar for calls to all these hosts.
+    init(calling hosts: [String], _ paths: MeshPaths) throws {
+        let options = hosts.flatMap { ["--call", "mesh/\(VolumeSocket.prefix)\($0):\(VolumeSocket.port)"] }
+        launch = try VolumeSocket.start(VolumeSocket.caller, options, ["call"], paths, tries: 3)
     }
 
-    private init(_ name: String, _ options: [String], _ words: [String], _ paths: MeshPaths) throws {
-        launch = try VolumeSocket.start(name, options, words, paths, tries: 3)
-        var polled = pollfd(fd: launch.channel, events: Int16(POLLIN), revents: 0)
-        var (byte, count, sender) = (UInt8(0), 0, pid_t(0))
-        guard poll(&polled, 1, 20_000) == 1,
-            mesh_receive(launch.channel, &byte, 1, &descriptor, 1, &count, &sender) == 1, count == 1
-        else { throw Complaint("it doesn't answer", fix: "see mesh hosts") }
+    /// A connection to one of them, which the caller closes. Children of this process may dial, too, and at once.
+    ///
+    /// - Parameter insists: tries again until the time is over, for a host that is just beginning to listen.
+    func dial(_ host: String, milliseconds: Int = 20_000, insists: Bool = false) throws -> Int32 {
+        let (own, theirs) = try FrameStream.pair()
+        defer { close(own.descriptor) }
+        let request = [insists ? 1 : 0] + Array(host.utf8)
+        mesh_send(launch.channel, request, request.count, [theirs.descriptor], 1)
+        close(theirs.descriptor)
+        return try VolumeSocket.receive(from: own.descriptor, milliseconds: milliseconds)
+    }
+
+    private static func receive(from channel: Int32, milliseconds: Int) throws(Complaint) -> Int32 {
+        var polled = pollfd(fd: channel, events: Int16(POLLIN), revents: 0)
+        var (byte, socket, count, sender) = (UInt8(0), Int32(-1), 0, pid_t(0))
+        guard poll(&polled, 1, Int32(clamping: milliseconds)) == 1,
+            mesh_receive(channel, &byte, 1, &socket, 1, &count, &sender) == 1, count == 1
+        else { throw .silence }
+        return socket
     }
 
     /// A launch fails while mesh's executables are being touched, as by an upgrade.
@@ -59,14 +78,32 @@ final class VolumeSocket {
     }
 
     /// The workload's program.
-    static func run(calling callee: String?) -> Never {
+    static func run(isCaller: Bool) -> Never {
         mesh_send(STDIN_FILENO, [1] as [UInt8], 1, nil, 0)
-        let socket = callee.map(dial) ?? BlobServer.listen(on: port)
-        guard socket >= 0, mesh_send(STDIN_FILENO, [1] as [UInt8], 1, [socket], 1) == 1 else { exit(1) }
-        close(socket)
-        var byte: UInt8 = 0
-        while read(STDIN_FILENO, &byte, 1) > 0 {}
+        if !isCaller { hand(BlobServer.listen(on: port), to: STDIN_FILENO) }
+        signal(SIGCHLD, SIG_IGN)
+        var request = [UInt8](repeating: 0, count: 128)
+        var (reply, count, sender) = (Int32(-1), 0, pid_t(0))
+        while case let size = mesh_receive(STDIN_FILENO, &request, request.count, &reply, 1, &count, &sender),
+            size > 0
+        {
+            guard count == 1 else { continue }
+            if mesh_fork() == 0 {
+                mesh_set_parent_death_signal(SIGKILL)
+                let callee = "\(prefix)\(String(decoding: request[1..<size], as: UTF8.self)).mesh:\(port)"
+                var (socket, polled) = (dial(callee), pollfd(fd: reply, events: Int16(POLLIN), revents: 0))
+                while socket < 0, request[0] == 1, poll(&polled, 1, 100) == 0 { socket = dial(callee) }
+                hand(socket, to: reply)
+                _exit(0)
+            }
+            close(reply)
+        }
         exit(0)
+    }
+
+    private static func hand(_ socket: Int32, to channel: Int32) {
+        guard socket >= 0, mesh_send(channel, [1] as [UInt8], 1, [socket], 1) == 1 else { _exit(1) }
+        close(socket)
     }
 
     private static func dial(_ callee: String) -> Int32 {
@@ -77,6 +114,12 @@ final class VolumeSocket {
                 connect(socket, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
             }
         }
+        if result != 0 { close(socket) }
         return result == 0 ? socket : -1
     }
+}
+
+extension Complaint {
+    /// Of another host.
+    static let silence = Complaint("it doesn't answer", fix: "see mesh hosts")
 }

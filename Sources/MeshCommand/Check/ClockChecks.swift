@@ -1,0 +1,38 @@
+// Clocks that differ between hosts, for `mesh check` and `mesh hosts`. The nodes tell each other their time.
+
+import Primitives
+import SidecarProtocol
+
+enum ClockChecks {
+    private static let fix = "keep each host's clock in step: timedatectl set-ntp true"
+
+    static func findings(_ paths: MeshPaths) -> [Finding] {
+        guard FileStatus(paths.nodeConfigurationFile) != nil else { return [] }
+        return findings((try? HostsList.hosts(paths)) ?? [], paths)
+    }
+
+    static func findings(_ hosts: [KnownHost], _ paths: MeshPaths) -> [Finding] {
+        let issuer = ((try? TrustFiles(paths)) ?? nil)?.issuer
+        return findings(hosts, certifiedAt: issuer?.notBefore, at: KeyFiles.now())
+    }
+
+    /// - Parameter certifiedAt: the beginning of this host's certificate. Before it, the node can't talk to any other.
+    static func findings(_ hosts: [KnownHost], certifiedAt: WallTime?, at now: WallTime) -> [Finding] {
+        if let certifiedAt, now < certifiedAt {
+            let span = Amount.span(seconds: Int(certifiedAt.seconds - now.seconds))
+            return [
+                .bad(
+                    "clocks", "this host's clock is at least \(span) behind: its certificate hasn't begun",
+                    fix: fix)
+            ]
+        }
+        return hosts.filter { $0.clockAhead != 0 }.map { host in
+            let text =
+                "the clock of \(host.name) is \(Amount.span(seconds: Int(clamping: host.clockAhead.magnitude))) "
+                + "\(host.clockAhead < 0 ? "behind" : "ahead of") this host's"
+            return host.clockAhead.magnitude * 1_000 > Limits.peerClockSkew.milliseconds
+                ? .bad("clocks", text + ", so the two may refuse each other's certificates", fix: fix)
+                : .note("clocks", text + ", so merged logs are out of order", fix: fix)
+        }
+    }
+}

@@ -1,0 +1,69 @@
+// The ends of a flow that don't run on this host: those on other hosts, and callers that have ended.
+
+import Primitives
+import SidecarProtocol
+
+struct OtherEnds {
+    private let options: ViewOptions
+    private let paths: MeshPaths
+    private let policy: CompiledPolicy?
+    private(set) var warning = ""
+
+    init(_ options: ViewOptions, _ paths: MeshPaths, _ policy: CompiledPolicy?) {
+        (self.options, self.paths, self.policy) = (options, paths, policy)
+    }
+
+    mutating func running(_ name: String) throws -> [ExplainedEnd] { ends(in: try reports(about: name)) }
+
+    /// Those that run; else one that stands for each workload of this name that has ended.
+    mutating func callers(_ name: String) throws -> [ExplainedEnd] {
+        let reports = try reports(about: name)
+        let running = ends(in: reports)
+        guard running.isEmpty else { return running }
+        var seen: Set<WorkloadName> = []
+        return reports.flatMap { $0["ended"].list }
+            .compactMap {
+                $0.text.flatMap { [UInt8](hex: $0) }.flatMap { try? WorkloadConfiguration(canonical: $0) }
+            }
+            .filter { seen.insert($0.workload).inserted }
+            .map {
+                ExplainedEnd(
+                    instance: ExplainedEnd.ended, end: Rehearsal.End(configuration: $0, standing: nil))
+            }
+    }
+
+    private mutating func reports(about name: String) throws -> [JSON] {
+        var view = try DomainView(options, paths, about: name) {
+            name == PolicySubject.outside?.workload.description
+        }
+        defer { warning = view.warning }
+        return try view.gather(HostQuery(kind: .ends, details: .object(["names": .list([.text(name)])]))).map(
+            \.report)
+    }
+
+    private func ends(in reports: [JSON]) -> [ExplainedEnd] {
+        reports.flatMap { $0["ends"].list }.compactMap { ExplainedEnd(told: $0, policy) }
+    }
+}
+
+extension ExplainedEnd {
+    /// In the place of an instance's id.
+    static let ended = "ended"
+
+    init?(told: JSON, _ policy: CompiledPolicy?) {
+        guard
+            let end = Rehearsal.End(
+                configuration: told["config"], status: told["status"],
+                subject: PolicySubjects.subject(told["leaf"]), policy: policy)
+        else { return nil }
+        self.init(instance: told["instance"].text ?? "", end: end)
+    }
+
+    /// A caller that has ended is judged as if it were started again, with the callee's policy.
+    func standing(beside callee: ExplainedEnd?) -> ExplainedEnd {
+        guard instance == ExplainedEnd.ended, let callee else { return self }
+        var caller = self
+        (caller.end.standing, caller.end.policy) = (callee.end.standing, callee.end.policy)
+        return caller
+    }
+}

@@ -1,0 +1,122 @@
+// One host's part of an answer, in the same form for the command that is typed here and for other hosts.
+
+import Primitives
+import SidecarProtocol
+
+struct HostReports {
+    let paths: MeshPaths
+    /// Whether the caller may know of a workload, `NAMESPACE/NAME`.
+    var covers: (String) -> Bool = { _ in true }
+
+    func answer(_ query: HostQuery) throws -> JSON {
+        switch query.kind {
+        case .flows: return openFlows(of: try instances(query.name))
+        case .endedFlows:
+            return endedFlows(in: records(query.name), last: query.details["last"].integer ?? 100)
+        case .refusals: return try refusals(of: query.name)
+        case .edges: return try edges(in: records(nil))
+        case .status:
+            let found = try instances(query.name, withCarriers: true)
+            let host = HostFigures(paths)
+            return .object([
+                "instances": Status.json(found, host), "ready": .bool(found.allSatisfy(\.isReady)),
+                "text": .text(Status.text(found, host, isDetailed: query.name != nil)),
+            ])
+        case .ends:
+            let names = query.details["names"].list.compactMap(\.text)
+            let found = try instances(nil).filter { names.contains(where: $0.isCalled) }
+            return .object([
+                "ends": .list(Explain.told(by: found)), "ended": .list(lastRights(of: names.first ?? "")),
+            ])
+        case .logs, .watch, .top, .exec, .run: throw VolumeMessage.unexpected
+        }
+    }
+
+    /// The workloads that carry the question itself are left out, unless they are asked for.
+    func isShown(_ workload: String, named: Bool) -> Bool {
+        covers(workload) && (named || !VolumeSocket.isCarrier(workload))
+    }
+
+    private func instances(_ name: String?, withCarriers: Bool = false) throws(Complaint) -> [Instance] {
+        try Instance.all(in: paths).filter {
+            isShown($0.workload, named: withCarriers || name != nil) && name.map($0.isCalled) ?? true
+        }
+    }
+
+    func records(_ name: String?) -> [KeptRecords] {
+        KeptRecords.all(in: paths).filter {
+            isShown($0.workload, named: name != nil) && name.map($0.isCalled) ?? true
+        }
+    }
+
+    /// Whether a workload of this name runs here, or has left records.
+    func knows(_ name: String) -> Bool { !records(name).isEmpty || (try? instances(name).isEmpty) == false }
+
+    // MARK: Flows
+
+    private func openFlows(of instances: [Instance]) -> JSON {
+        let silent = instances.filter { (try? $0.status.get()) == nil }
+        return .object([
+            "flows": .list(
+                Flow.live(of: instances).map { $0.flow.json(toldBy: $0.instance.workload, $0.instance.id) }),
+            "silent": .list(silent.map { .text("\($0.workload) (\($0.label))") }),
+        ])
+    }
+
+    /// The last record of each flow that has ended.
+    private func endedFlows(in files: [KeptRecords], last: Int) -> JSON {
+        var found: [JSON] = []
+        for file in files where found.count < last {
+            found += file.tail(bytes: HostReports.tailBytes).filter {
+                ["close", "denied", "refused"].contains($0.event)
+            }
+            .map { $0.json(toldBy: file.workload, file.instance) }
+        }
+        return .object(["flows": .list(Flow.newest(last, of: found))])
+    }
+
+    /// - Parameter files: of records.
+    func edges(in files: [KeptRecords]) throws(Complaint) -> JSON {
+        var table = EdgeTable()
+        let unread = files.forEachLine { _, line in table.add(line) }
+        for (_, flow) in Flow.live(of: try instances(nil)) {
+            flow.json.bytes.withUnsafeBytes { table.add($0, isLive: true) }
+        }
+        return table.report.adding(["unread": .list(unread.map(JSON.text))])
+    }
+
+    // MARK: Refusals
+
+    private func refusals(of name: String?) throws(Complaint) -> JSON {
+        let (files, instances) = (records(name), try instances(name))
+        var refusals = RefusalList()
+        for file in files {
+            for flow in file.tail(bytes: HostReports.tailBytes) { refusals.add(flow, from: file) }
+        }
+        if let name {
+            for file in records(nil).filter({ !$0.isCalled(name) }).prefix(HostReports.callersMaximum) {
+                refusals.add(callsTo: name, from: file, bytes: HostReports.tailBytes / 8)
+            }
+        }
+        for instance in try self.instances(nil) { refusals.count(instance) }
+        return .object([
+            "known": .bool(!files.isEmpty || !instances.isEmpty),
+            "refusals": .list(refusals.all.prefix(2_000).map(\.report)),
+            "states": .list(instances.compactMap(\.troubleJSON)),
+            "text": .text(instances.map(\.toldTrouble).joined()),
+        ])
+    }
+
+    private func lastRights(of name: String) -> [JSON] {
+        let workloads = Set(
+            KeptRecords.all(in: paths).filter { covers($0.workload) && $0.isCalled(name) }.map(\.workload))
+        return workloads.sorted().compactMap { workload in
+            (try? FileContent.read(paths.rightsFile(workload), atMost: 1 << 20)).map { .text($0.hex) }
+        }
+    }
+
+    /// Of each file: some hundred records.
+    private static let tailBytes = 1 << 18
+    /// Files of other workloads that are searched for calls to the named one, the last written first.
+    private static let callersMaximum = 64
+}

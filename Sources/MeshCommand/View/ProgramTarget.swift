@@ -1,0 +1,123 @@
+// The other host on which `mesh exec` or `mesh run` starts its program.
+
+import Placement
+import SidecarProtocol
+
+struct ProgramTarget {
+    let host: String
+    let workload: String
+    /// As that host's `mesh exec` takes it.
+    let instance: String
+}
+
+extension ProgramTarget {
+    /// Nil where the name is this host's to answer: an instance runs here, or none runs anywhere.
+    init?(toEnter name: String, _ options: ViewOptions, _ paths: MeshPaths) throws {
+        if options.host == nil, (try? Instance.named(name, in: paths)) != nil { return nil }
+        var view = try DomainView(knowing: options, paths)
+        let meant = view.workloads(called: name)
+        guard meant.count <= 1 else {
+            throw Complaint(
+                "\"\(name)\" means several workloads",
+                fix: "use one of: \(meant.map(\.description).joined(separator: ", "))")
+        }
+        guard let workload = meant.first else {
+            // It may have been started by hand, or be named by its id.
+            view.choose(for: [])
+            let reports = try view.gatherOthers(HostQuery(kind: .status, name: name))
+            guard let (host, report) = reports.first(where: { !$0.report["instances"].list.isEmpty }) else {
+                try ProgramTarget.refuse(unless: view, name)
+                return nil
+            }
+            let found = report["instances"].list[0]
+            self.init(
+                host: host, workload: found["workload"].text ?? "", instance: found["instance"].text ?? "")
+            return
+        }
+        let number = InstanceName(name).number
+        let places = view.known.filter { $0.sheet.host != view.own }.flatMap { host in
+            host.runningSlots.filter { $0.workload == workload && $0.number == number ?? $0.number }.map {
+                (slot: $0, host: host)
+            }
+        }
+        guard
+            let place = places.min(by: {
+                ($0.host.isAlive ? 0 : 1, $0.slot) < ($1.host.isAlive ? 0 : 1, $1.slot)
+            })
+        else {
+            try ProgramTarget.refuse(unless: view, name)
+            return nil
+        }
+        try ProgramTarget.check(place.host, "\(place.slot) runs on", workload, view)
+        self.init(
+            host: place.host.sheet.host, workload: workload.description, instance: place.slot.description)
+    }
+
+    /// Nil where this host may run it, and has its data.
+    init?(toRun workload: WorkloadName, _ options: ViewOptions, _ paths: MeshPaths) throws {
+        let view = try DomainView(knowing: options, paths)
+        guard let work = try view.domain?.placed().works.first(where: { $0.workload == workload }) else {
+            try ProgramTarget.refuse(unless: view, workload.description)
+            return nil
+        }
+        func mayRun(_ host: DomainHosts.Host) -> Bool {
+            guard work.home.isEmpty || work.volumes.isEmpty else { return host.sheet.host == work.home }
+            return options.host != nil || host.runningSlots.contains { $0.workload == workload }
+                || work.place.conditions.allSatisfy(host.sheet.meets)
+                    && host.sheet.refusals[workload]?.kind != .obstacle
+        }
+        func rank(_ host: DomainHosts.Host) -> (Int, Int, String) {
+            (
+                host.sheet.host == view.own ? 0 : host.isAlive ? 1 : 2,
+                host.runningSlots.contains { $0.workload == workload } ? 0 : 1,
+                host.sheet.host
+            )
+        }
+        guard let host = view.known.filter(mayRun).min(by: { rank($0) < rank($1) }),
+            host.sheet.host != view.own
+        else {
+            try ProgramTarget.refuse(unless: view, workload.description)
+            return nil
+        }
+        try ProgramTarget.check(
+            host,
+            work.home == host.sheet.host ? "the data of \(workload) is on" : "\(workload) has to run on",
+            workload, view)
+        self.init(host: host.sheet.host, workload: workload.description, instance: workload.description)
+    }
+
+    private static func check(
+        _ host: DomainHosts.Host, _ subject: String, _ workload: WorkloadName, _ view: DomainView
+    ) throws(Complaint) {
+        let name = host.sheet.host
+        guard host.isAlive else {
+            throw Complaint("\(subject) \(name), which doesn't answer", fix: "see mesh ps")
+        }
+        guard host.sheet.details.instances != nil else {
+            throw Complaint("\(subject) \(name), which runs an earlier release", fix: "do it on \(name)")
+        }
+        guard view.domain?.mayOperate(workload) == true else {
+            throw Complaint(
+                "\(subject) \(name), and this host has no operator's key for it",
+                fix: "do it on \(name), or "
+                    + OperatingHosts.advice(view.paths, or: "mesh trust operator-key"))
+        }
+    }
+
+    /// Where `--host` names another one, this host mustn't stand in for it.
+    private static func refuse(unless view: DomainView, _ name: String) throws(Complaint) {
+        StandardError.write(view.warning)
+        guard view.includesOwn else {
+            throw Complaint(
+                "\(view.known.first?.sheet.host ?? "that host") doesn't have \(name)", fix: "see mesh ps")
+        }
+    }
+}
+
+extension DomainHosts.Host {
+    fileprivate var runningSlots: [Slot] {
+        sheet.details.instances?.map { $0.row(at: KeyFiles.now()) }.filter { $0.state == .running }.map(
+            \.slot)
+            ?? sheet.claims.filter { $0.value.standing != .completed }.map(\.key)
+    }
+}

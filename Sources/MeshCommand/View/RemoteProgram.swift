@@ -1,0 +1,125 @@
+// A program on another host, from this side: its streams, its signals and its end pass over the hosts' link.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SidecarProtocol
+
+/// The first byte of a message about a program.
+enum ProgramFrame: UInt8 {
+    /// Without bytes behind it: the end of the input.
+    case input
+    case output
+    case error
+    /// The signal's number.
+    case signal
+    /// Rows and columns, two bytes each.
+    case size
+    /// One frame of input was written, so another may come.
+    case taken
+    /// The status of wait(2), in two bytes.
+    case end
+
+    /// Unanswered input fits into the connection's buffers, so the two ends never wait for each other.
+    static let (inputBytes, window) = (32 << 10, 4)
+
+    func with(_ bytes: some Sequence<UInt8>) -> [UInt8] { [rawValue] + bytes }
+    func with(numbers: [UInt16]) -> [UInt8] { with(numbers.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] }) }
+
+    static func number(_ index: Int, in frame: [UInt8]) -> UInt16 {
+        frame.dropFirst(1 + 2 * index).prefix(2).reduce(0) { $0 << 8 | UInt16($1) }
+    }
+}
+
+struct RemoteProgram {
+    private let link: VolumeLink
+    private let terminal: CallersTerminal?
+    private let signals: Int32
+    private var hasInput: Bool
+    private var credit = ProgramFrame.window
+
+    /// Ends this process as the program ends.
+    static func run(
+        _ kind: HostQuery.Kind, _ order: ProgramOrder, isInteractive: Bool, at target: ProgramTarget,
+        _ paths: MeshPaths
+    ) throws -> Never {
+        let status = try Complaint.at(target.host) {
+            let socket = try VolumeSocket(calling: [target.host], paths)
+            defer { withExtendedLifetime(socket) {} }
+            let connection = try socket.dial(
+                target.host, milliseconds: HostCalls.timeoutMilliseconds, insists: true)
+            let link = try VolumeLink(connection, to: target.host, paths)
+            let terminal = order.hasTerminal ? CallersTerminal(of: nil) : nil
+            let size = terminal?.size ?? winsize()
+            let details = JSON.object([
+                "order": .text(order.encoded().hex), "instance": .text(target.instance),
+                "interactive": .bool(isInteractive),
+                "rows": .number(Int(size.ws_row)), "columns": .number(Int(size.ws_col)),
+            ])
+            try link.send(.query(HostQuery(kind: kind, name: target.workload, details: details).encoded))
+            var program = RemoteProgram(
+                link: link, terminal: terminal,
+                signals: TakenSignals.descriptor(
+                    TakenSignals.ending + (order.hasTerminal ? [SIGWINCH] : [SIGUSR1, SIGUSR2])),
+                hasInput: isInteractive)
+            return try program.relay()
+        }
+        OrderedRun.end(.program(waitStatus: status))
+    }
+
+    private mutating func relay() throws -> Int32 {
+        terminal?.begin()
+        defer { terminal?.end() }
+        var misses = 0
+        while true {
+            var polled = [link.stream.descriptor, signals, hasInput && credit > 0 ? STDIN_FILENO : -1].map {
+                pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
+            }
+            if poll(&polled, 3, 1_000) == 0 {
+                misses = link.stream.isPeerAlive?() == false ? misses + 1 : 0
+                guard misses < RemoteProgram.missesMaximum else { throw Complaint.silence }
+            }
+            if polled[0].revents != 0 {
+                if let status = try take(try link.answerBytes(within: VolumeLink.silenceSeconds)) {
+                    return status
+                }
+            }
+            // A failure to send shows in the reading, behind the program's end.
+            if polled[1].revents != 0 { passSignals() }
+            if polled[2].revents != 0 { passInput() }
+        }
+    }
+
+    /// Seconds without heartbeats; a shell outlives a short cut.
+    private static let missesMaximum = 10
+
+    private mutating func take(_ frame: [UInt8]) throws(Complaint) -> Int32? {
+        switch frame.first.flatMap(ProgramFrame.init) {
+        case .output?: try StandardOutput.write(Array(frame.dropFirst()))
+        case .error?: _ = writeAll(STDERR_FILENO, Array(frame.dropFirst()))
+        case .taken?: credit += 1
+        case .end?: return Int32(ProgramFrame.number(0, in: frame))
+        default: break
+        }
+        return nil
+    }
+
+    private mutating func passInput() {
+        var buffer = [UInt8](repeating: 0, count: ProgramFrame.inputBytes)
+        let count = read(STDIN_FILENO, &buffer, buffer.count)
+        if count < 0, errno == EAGAIN || errno == EINTR { return }
+        (hasInput, credit) = (count > 0, credit - 1)
+        try? link.send(.bytes(ProgramFrame.input.with(buffer.prefix(max(0, count)))))
+    }
+
+    private func passSignals() {
+        var signal = mesh_signal()
+        while mesh_read_signal(signals, &signal) == 0 {
+            if signal.number != SIGWINCH {
+                try? link.send(.bytes(ProgramFrame.signal.with(numbers: [UInt16(clamping: signal.number)])))
+            } else if let size = terminal?.size {
+                try? link.send(.bytes(ProgramFrame.size.with(numbers: [size.ws_row, size.ws_col])))
+            }
+        }
+    }
+}

@@ -1,0 +1,20 @@
+// The lines that a workload's last instance decided by. They are kept as long as its records, for `mesh explain`.
+
+extension WorkloadConfiguration {
+    /// Without commands, variables and files, which may hold secrets.
+    package var rights: WorkloadConfiguration {
+        var rights = WorkloadConfiguration(workload: workload)
+        (rights.isNamed, rights.version) = (isNamed, version)
+        (rights.calls, rights.egress, rights.publishes, rights.subscribes) = (
+            calls, egress, publishes, subscribes
+        )
+        return rights
+    }
+}
+
+extension MeshPaths {
+    /// - Parameter workload: `NAMESPACE/NAME`.
+    package func rightsFile(_ workload: String) -> String {
+        "\(state)/records/.rights/" + workload.split(separator: "/").joined(separator: ".")
+    }
+}
