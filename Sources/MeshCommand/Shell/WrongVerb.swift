@@ -10,7 +10,11 @@ enum WrongVerb {
         for word in words {
             let known = command.configuration.subcommands
             guard !known.isEmpty, !word.hasPrefix("-"), word != "help" else { return nil }
-            guard let next = known.first(where: { $0._commandName == word }) else {
+            guard
+                let next = known.first(where: {
+                    $0._commandName == word || $0.configuration.aliases.contains(word)
+                })
+            else {
                 let fix = (path == "mesh" ? elsewhere[word] : nil) ?? nearest(word, among: known, after: path)
                 return Complaint("\"\(word)\" is no verb of \(path)", fix: fix, exitCode: 64)
             }

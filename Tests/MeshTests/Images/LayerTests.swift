@@ -37,6 +37,7 @@ struct LayerTests {
             #expect(try await mesh.host("mesh", "rollback", "app").isSuccess)
             #expect(try await mesh.host("mesh", "exec", "app", "cat", "/data/file").output == "2\n")
             #expect(try await mesh.host("mesh", "rm", "app").isSuccess)
+            #expect(try await mesh.host("mesh", "image", "rm", "app:3").output == "app:3: is removed\n")
         }
     }
 }
