@@ -16,6 +16,12 @@ struct Buildah {
                 fix: "as root: apt install buildah; or build the image elsewhere, and name it by image:")
         }
         (self.paths, folder) = (paths, "\(paths.state)/builds/\(getpid())-\(monotonicMilliseconds())")
+        // A build that was interrupted has left its folder, which may hold a secret and a whole image.
+        for name in entries(of: paths.state + "/builds") {
+            guard let process = pid_t(name.prefix(while: \.isNumber)), kill(process, 0) < 0, errno == ESRCH
+            else { continue }
+            _ = try ToolRun.run(["rm", "-rf", "--", "\(paths.state)/builds/\(name)"])
+        }
         try PrivateFolder.make(folder + "/empty", in: paths)
         _ = try file("registries.conf", Buildah.registries(local))
     }
