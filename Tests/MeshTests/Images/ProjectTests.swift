@@ -123,4 +123,28 @@ struct ProjectTests {
             #expect(try await mesh.host("mesh", "rm", "s/w", "s/w.2").isSuccess)
         }
     }
+
+    @Test("projects share a network across hosts, and hostnames differ there, too")
+    func hosts() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b) = (hosts[0], hosts[1])
+            try await b.type("join", "--host", "b", try await a.invite("--may-run", "*/*"))
+            try await addImage(a.mesh)
+            let network = "networks: {proxy: {external: true}}\n"
+            let first =
+                "services: {db: {image: box, command: say db, networks: [proxy], deploy: {placement: {constraints: [node.hostname != b]}}}}"
+            try await a.type("apply", try a.mesh.write(network + first, to: "p/compose.yaml"))
+            let before = try await a.launchers()["p/db.1"]
+            let second =
+                "services: {app: {image: box, command: say app, networks: [proxy], deploy: {mode: global}}}"
+            try await a.type("apply", try a.mesh.write(network + second, to: "q/compose.yaml"))
+            try await eventually("an instance on b") { try await b.launchers()["q/app.1"] != nil }
+            try await eventually("the other project to answer") {
+                try await b.mesh("exec", "q/app", "ask", "db").output == "db\n"
+            }
+            #expect(try await b.type("exec", "q/app", "hostname") == "app-b\n")
+            #expect(try await a.launchers()["p/db.1"] == before && before != nil)
+            try await a.type("rm", "p/*", "q/*")
+        }
+    }
 }
