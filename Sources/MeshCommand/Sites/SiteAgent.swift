@@ -107,6 +107,7 @@ final class SiteAgent {
         (status.signingProblem, status.orderProblem) = (server.signingProblem, renewal.problem)
         (status.isShared, status.others) = (peers.haveExchanged(at: now), peers.problems)
         if status != written, (try? status.write(paths)) != nil { written = status }
+        SiteTroubles.note(plan, store, paths)
         peers.call(paths, at: now)
     }
 }

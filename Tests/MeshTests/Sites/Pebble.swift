@@ -53,12 +53,12 @@ extension Host {
     }
 
     /// Makes `NAME.pem` and `NAME.key`, and returns the first one's path.
-    func certificate(_ name: String, for subject: String) async throws -> String {
+    func certificate(_ name: String, for subject: String, days: Int = 30) async throws -> String {
         let stem = "\(mesh.work)/\(name)"
         try await succeed(
             [
                 "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-                "-subj", "/CN=\(name)",
+                "-subj", "/CN=\(name)", "-days", "\(days)",
             ]
                 + ["-keyout", stem + ".key", "-out", stem + ".pem", "-addext", "subjectAltName=\(subject)"])
         return stem + ".pem"

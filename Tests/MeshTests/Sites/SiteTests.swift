@@ -160,6 +160,16 @@ struct SiteTests {
         }
     }
 
+    private func endingCertificate(of file: String, on host: Host) async throws {
+        for days in [3, 30] {
+            _ = try await host.certificate("own", for: "DNS:own.example.com", days: days)
+            _ = try await host.mesh("apply", file)
+            try await eventually("a trouble only for the certificate that ends", within: .seconds(60)) {
+                try await host.mesh("alerts").output.contains("site own.example.com is ending") == (days == 3)
+            }
+        }
+    }
+
     @Test("private names, own certificates and paths are served, and strangers are kept out")
     func access() async throws {
         try await network("a", "outside") { hosts in
@@ -221,6 +231,7 @@ struct SiteTests {
                 let refused = try await a.mesh("apply", try web("third", on: a, "site: \(site)"))
                 #expect(refused.ending == .exited(2) && refused.error.contains(reason), "\(refused)")
             }
+            try await endingCertificate(of: files[1], on: a)
             try await a.type("rm", "default/*")
             try await eventually("the ports are closed", within: .seconds(60)) {
                 try await outside.curl(["http://10.79.0.1/"]).ending == .exited(7)

@@ -42,7 +42,7 @@ struct SiteReport {
         var address: String { route.address(of: name) }
     }
 
-    private static let warningSeconds = 14 * 86_400
+    static let warningSeconds = 14 * 86_400
 
     private let runner: RunnerClient
     private(set) var plan: SitePlan
