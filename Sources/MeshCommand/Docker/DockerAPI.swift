@@ -12,6 +12,7 @@ import SidecarProtocol
 
 struct DockerAPI {
     let project: DockerProject
+    let usage = DomainUsage()
 
     /// Clients of any version get the same answers.
     private static let version = "1.47"
@@ -27,6 +28,7 @@ struct DockerAPI {
             kill(getsid(0) == getpid() ? 0 : getpid(), SIGTERM)
         }
         mesh_set_parent_death_signal(SIGTERM)
+        chdir("/")
         RunnerClient.forbidStart()
         let api = DockerAPI(
             project: DockerProject(namespace: words[1], instanceFolder: words[2], paths: .current()))
@@ -112,7 +114,7 @@ struct DockerAPI {
                 "application/vnd.docker.multiplexed-stream",
                 try DockerLogs(request, of: container, among: all).send)
         case "stats":
-            let stats = DockerStats(container)
+            let stats = DockerStats(container, among: all, usage)
             guard request.query["stream"] == nil || request.flag("stream") else {
                 return .json(stats.sample(isAtOnce: request.flag("one-shot")))
             }

@@ -13,7 +13,7 @@ struct DockerContainer: Equatable {
     var health: KeptWorkload.Health.State?
     /// Nil for this one.
     var host: String?
-    /// Differs between two runs. On this host it is the launcher's process id.
+    /// On this host the launcher's process id; on another one the version of its spec.
     var run = 0
     var restarts = 0
     var exitCode = 0
@@ -46,6 +46,18 @@ struct DockerContainer: Equatable {
     var name: String {
         if slot.number == 0, let name = note(DockerName.nameLabel) { return name }
         return "\(project)-\(note(DockerName.serviceLabel) ?? slot.workload.name)-\(UInt64(slot.number) + 1)"
+    }
+
+    /// The instances of its service on its host, itself among them.
+    func siblings(among all: [DockerContainer]) -> [DockerContainer] {
+        all.filter { $0.slot.workload == slot.workload && $0.host == host }
+    }
+
+    /// Whether its program is the one that ran then. On another host the version alone changes with a new config, and the
+    /// time alone with a new runner.
+    func continues(_ former: DockerContainer) -> Bool {
+        guard host == former.host, restarts <= former.restarts else { return false }
+        return run == former.run || host != nil && abs(since - former.since) <= 1
     }
 
     private func note(_ key: String) -> String? {

@@ -37,7 +37,7 @@ struct DockerEvents {
         for container in new {
             let former = before[container.id]
             let (ran, runs) = (former?.state == .running, container.state == .running)
-            let goesOn = ran && runs && former?.run == container.run && former?.host == container.host
+            let goesOn = ran && runs && former.map(container.continues) == true
             // A run that began and ended between two looks.
             let wasBrief =
                 !ran && !runs && container.state != .created

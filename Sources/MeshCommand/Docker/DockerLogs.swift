@@ -7,8 +7,8 @@ import SystemIO
 
 struct DockerLogs {
     private let container: DockerContainer
-    /// Whether other hosts have instances of the service, too, whose lines are left out.
-    private let isSpread: Bool
+    /// Whether its host has further instances of the service.
+    private let hasSiblings: Bool
     private let streams: [String]
     private let hasTimes: Bool
     private let follows: Bool
@@ -21,7 +21,7 @@ struct DockerLogs {
         throws(Complaint)
     {
         self.container = container
-        isSpread = all.contains { $0.slot.workload == container.slot.workload && $0.host != container.host }
+        hasSiblings = container.siblings(among: all).count > 1
         streams = ["stdout", "stderr"].filter(request.flag)
         guard !streams.isEmpty else {
             throw Complaint("no stream is chosen", fix: "add stdout=1 or stderr=1")
@@ -33,7 +33,10 @@ struct DockerLogs {
     }
 
     private var arguments: [String] {
-        var words = ["logs", "\(container.slot.workload)", "--json"]
+        let number = hasSiblings ? ".\(UInt64(container.slot.number) + 1)" : ""
+        var words = ["logs", "\(container.slot.workload)\(number)", "--json"]
+        // One that is stopped may have run anywhere.
+        words += container.host.map { ["--host", $0] } ?? (container.state == .exited ? [] : ["--local"])
         if follows { words.append("--follow") }
         if let tail { words += ["--tail", "\(tail)"] }
         if let since { words += ["--since", WallClock.rfc3339(since / 1_000)] }
@@ -86,7 +89,7 @@ struct DockerLogs {
     func frame(_ entry: JSON) -> [UInt8] {
         guard let stream = entry["stream"].text, streams.contains(stream), let time = entry["time"].text,
             let moment = WallClock.milliseconds(rfc3339: time), moment >= since ?? 0, moment <= until ?? .max,
-            !isSpread || entry["host"].text == container.host
+            [nil, "\(container.slot.workload)"].contains(entry["workload"].text)
         else { return [] }
         let text =
             (hasTimes ? time.dropLast() + "000000Z " : "") + (entry["text"].text ?? "")

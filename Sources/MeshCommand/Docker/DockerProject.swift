@@ -26,7 +26,7 @@ struct DockerProject {
         guard let runner = try RunnerClient(paths) else { return nil }
         var found: [Slot: DockerContainer] = [:]
         for kept in try runner.list() where kept.workload.namespace == namespace {
-            found[kept.slot] = container(kept)
+            found[kept.slot] = ownContainer(kept)
         }
         var works = try DomainHosts(own: runner).placed().works
         if let domain = try DomainHosts(runner) {
@@ -34,9 +34,8 @@ struct DockerProject {
             guard list.isHeard || !needsDomain else { return nil }
             works += list.works
             for host in hosts where host.isAlive && host.sheet.host != list.host {
-                for (slot, claim) in host.sheet.claims
-                where slot.workload.namespace == namespace && found[slot]?.state != .running {
-                    found[slot] = DockerProject.container(slot, claim, on: host.sheet.host)
+                for container in containers(of: host.sheet) where found[container.slot]?.state != .running {
+                    found[container.slot] = container
                 }
             }
         }
@@ -51,7 +50,34 @@ struct DockerProject {
         return found.values.sorted { $0.slot < $1.slot }.map { completed($0, addresses) }
     }
 
-    private func container(_ kept: KeptWorkload) -> DockerContainer {
+    private func ownContainer(_ kept: KeptWorkload) -> DockerContainer {
+        var container = DockerProject.container(kept)
+        // The runner's own count begins anew with each runner.
+        let folder = paths.keptFolder(kept.workload) + (kept.number == 0 ? "" : ".\(UInt64(kept.number) + 1)")
+        if container.state == .running, let launch = FileStatus(folder + "/launch") {
+            container.since = launch.modified
+        }
+        return container
+    }
+
+    /// Of another host. One of an earlier release tells its claims alone.
+    private func containers(of status: HostSheet) -> [DockerContainer] {
+        let now = KeyFiles.exactNow()
+        let told = (status.details.instances ?? []).filter { $0.slot.workload.namespace == namespace }
+        let slots = Set(told.map(\.slot))
+        let claimed = status.claims.filter {
+            $0.key.workload.namespace == namespace && !slots.contains($0.key)
+        }
+        return (told.map { DockerProject.container($0.row(at: now)) } + claimed.map(DockerProject.container))
+            .map {
+                var container = $0
+                container.host = status.host
+                container.run = Int(truncatingIfNeeded: status.claims[container.slot]?.version ?? 0)
+                return container
+            }
+    }
+
+    private static func container(_ kept: KeptWorkload) -> DockerContainer {
         var container = DockerContainer(kept.slot)
         container.state =
             switch kept.state {
@@ -60,15 +86,12 @@ struct DockerProject {
             case .ended, .stopped: .exited
             }
         (container.run, container.restarts) = (Int(kept.process), Int(clamping: kept.restarts))
-        guard container.state == .running else {
-            container.exitCode = DockerProject.exitCode(kept.lastEnd)
-            container.since = WallClock.now() - (container.state == .exited ? Int(kept.span.seconds) : 0)
-            return container
+        container.since = WallClock.now() - (kept.state == .waiting ? 0 : Int(kept.span.seconds))
+        if container.state == .running {
+            container.health = kept.health?.state
+        } else {
+            container.exitCode = exitCode(kept.lastEnd)
         }
-        container.health = kept.health?.state
-        // The runner's own count begins anew with each runner.
-        let folder = paths.keptFolder(kept.workload) + (kept.number == 0 ? "" : ".\(UInt64(kept.number) + 1)")
-        container.since = FileStatus(folder + "/launch")?.modified ?? WallClock.now() - Int(kept.span.seconds)
         return container
     }
 
@@ -80,12 +103,9 @@ struct DockerProject {
         return end.isEmpty ? 0 : 1
     }
 
-    private static func container(_ slot: Slot, _ claim: HostSheet.Claim, on host: String) -> DockerContainer
-    {
+    private static func container(_ slot: Slot, _ claim: HostSheet.Claim) -> DockerContainer {
         var container = DockerContainer(slot)
         let signs = claim.signs
-        container.host = host
-        container.run = Int(truncatingIfNeeded: claim.epoch)
         if claim.standing == .completed {
             (container.state, container.exitCode) = (.exited, signs.contains(.succeeded) ? 0 : 1)
         } else if signs.contains(.started) || claim.standing == .ending {

@@ -1,7 +1,8 @@
 // The head of a request of HTTP/1. Pure.
 
 struct HTTPRequest: Equatable {
-    static let bytesMaximum = 8_192
+    /// A browser sends the cookies of all programs on loopback along.
+    static let bytesMaximum = 64 << 10
 
     let method: String
     /// The parts between slashes, decoded.

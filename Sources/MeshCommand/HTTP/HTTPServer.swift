@@ -67,12 +67,13 @@ struct HTTPServer {
         signal(SIGALRM, SIG_DFL)
         signal(SIGPIPE, SIG_IGN)
         alarm(patienceSeconds)
-        guard let head = HTTPHead.read(connection, atMost: HTTPRequest.bytesMaximum) else { return }
+        let head = HTTPHead.read(connection, atMost: HTTPRequest.bytesMaximum)
         alarm(0)
         var patience = timeval(tv_sec: 30, tv_usec: 0)
         setsockopt(connection, SOL_SOCKET, SO_SNDTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
-        let request = HTTPRequest(parsing: head.lines)
-        let response = request.map(respond) ?? .text(.badRequest, "this is not HTTP/1")
+        let request = head.flatMap { HTTPRequest(parsing: $0.lines) }
+        let response =
+            request.map(respond) ?? .text(.badRequest, "this is not HTTP/1, or its head has more than 64 KiB")
         if let response, writeAll(connection, response.head(isStream: false)), request?.method != "HEAD" {
             _ = writeAll(connection, response.body)
         }

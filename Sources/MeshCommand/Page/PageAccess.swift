@@ -4,10 +4,7 @@
 //
 //   The printed word holds once. It is exchanged for a secret path and a cookie, and data needs both. A cookie alone would be
 //   sent to other users' ports on loopback, too; a path alone stands in the browser's history and on screenshots.
-//
-//   Connections are processes of their own, so the word that holds now lies in a file in memory, under a lock.
 
-import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
@@ -16,7 +13,7 @@ struct PageAccess {
     /// The first part of all paths but the word's.
     let folder: String
     private let cookie: String
-    private let wordFile: Int32
+    private let word = SharedBytes()
     private let announce: (_ word: String, _ isFirst: Bool) -> Void
 
     private static let secretBytes = 16
@@ -25,30 +22,27 @@ struct PageAccess {
     init(announce: @escaping (_ word: String, _ isFirst: Bool) -> Void) throws(Complaint) {
         (folder, cookie) = (try PageAccess.secret(), "mesh=" + (try PageAccess.secret()))
         self.announce = announce
-        wordFile = mesh_memory_file("word")
-        try renewWord(isFirst: true)
+        let first = try PageAccess.secret()
+        guard word.update({ $0 = Array(first.utf8) }) != nil else {
+            throw Complaint("the page's word can't be kept: \(errorText(errno))", fix: "free some memory")
+        }
+        announce(first, true)
     }
 
     private static func secret() throws(Complaint) -> String {
         try KeyFiles.random().withUnsafeBytes { Array($0.prefix(secretBytes)) }.hex
     }
 
-    private func renewWord(isFirst: Bool) throws(Complaint) {
-        let word = try PageAccess.secret()
-        guard pwrite(wordFile, word, word.utf8.count, 0) == word.utf8.count else {
-            throw Complaint("the page's word can't be kept: \(errorText(errno))", fix: "free some memory")
-        }
-        announce(word, isFirst)
-    }
-
     /// The way in, where this is the word that holds. It never does again.
     func redeem(_ text: String) -> HTTPResponse? {
-        guard lockf(wordFile, F_LOCK, 0) == 0 else { return nil }
-        defer { _ = lockf(wordFile, F_ULOCK, 0) }
-        var word = [UInt8](repeating: 0, count: PageAccess.secretBytes * 2)
-        guard pread(wordFile, &word, word.count, 0) == word.count,
-            isEqualInConstantTime(word, Array(text.utf8)), (try? renewWord(isFirst: false)) != nil
-        else { return nil }
+        guard let next = try? PageAccess.secret() else { return nil }
+        let isRight = word.update { word in
+            guard isEqualInConstantTime(word, Array(text.utf8)) else { return false }
+            word = Array(next.utf8)
+            return true
+        }
+        guard isRight == true else { return nil }
+        announce(next, false)
         var response = HTTPResponse.text(.seeOther, "welcome")
         response.headers = [
             "Location: /\(folder)/", "Set-Cookie: \(cookie); Path=/\(folder)/; HttpOnly; SameSite=Lax",

@@ -16,8 +16,7 @@ extension PageFiles {
 
         function routes() {
           const name = chosen();
-          return ['ps', 'hosts', 'status', 'edges', 'why']
-            .concat(name ? [`logs?name=${name}`, `history?name=${name}`] : ['history']);
+          return ['ps', 'hosts', ...(name ? [`logs?name=${name}`, `history?name=${name}`] : ['history']), 'edges', 'why', 'status'];
         }
 
         async function load(route, source) {
@@ -46,11 +45,12 @@ extension PageFiles {
           if (document.hidden && sources.size) return;
           const wanted = routes();
           for (const route of sources.keys()) if (!wanted.includes(route)) sources.delete(route);
-          // The first view has the host's processors to itself.
-          for (const route of hasBegun() ? wanted : ['ps', 'hosts']) {
-            if (!sources.has(route)) sources.set(route, {due: 0});
-            if (sources.get(route).due <= Date.now()) load(route, sources.get(route)).then(refresh);
-          }
+          for (const route of wanted) if (!sources.has(route)) sources.set(route, {due: 0});
+          const start = route => sources.get(route).due <= Date.now() && load(route, sources.get(route)).then(refresh);
+          wanted.slice(0, 2).forEach(start);
+          // The others wait for the first view, and take turns: each is a process on the host.
+          const others = wanted.slice(2).sort((a, b) => sources.get(a).due - sources.get(b).due);
+          if (hasBegun() && sources.get(others.at(-1)).due !== Infinity) start(others[0]);
         }
 
         const isOwn = name => name.startsWith('mesh/');
@@ -69,6 +69,7 @@ extension PageFiles {
               if (hasFailed) return ['bad', 'failed'];
               return ['idle', entry.next_run ? 'scheduled' : 'completed'];
             case 'stopped': case 'completed': return ['idle', entry.state];
+            case 'unknown': return ['bad', 'host is silent'];
             default: return ['warn', entry.state];
           }
         }
@@ -85,7 +86,7 @@ extension PageFiles {
           const services = (ps.workloads ?? []).map(entry => {
             const host = entry.host ?? (entry.state === 'stopped' ? '' : own);
             const [tone, state] = silent.has(host) ? ['bad', 'host is silent'] : condition(entry);
-            const isTimed = entry.state !== 'waiting' && entry.span_ms > 0;
+            const isTimed = entry.state !== 'waiting' && state !== 'host is silent' && entry.span_ms > 0;
             return {
               name: entry.workload, label: entry.workload + (entry.instance > 1 ? `.${entry.instance}` : ''),
               runs: entry.state === 'running' && !silent.has(host),
@@ -135,10 +136,7 @@ extension PageFiles {
             .filter(refusal => !isOwn(refusal.caller) || refusal.caller === 'mesh/gateway');
         }
 
-        function knownEvents(route) {
-          return values(route).flatMap(value => value.time ? [value] : Object.values(value).flat())
-            .filter(event => event?.time).reverse().sort((a, b) => b.time.localeCompare(a.time));
-        }
+        const knownEvents = route => (values(route)[0]?.history ?? []).toReversed();
 
         // Rows of names: each callee stands behind its callers, but for calls that close a circle.
         function layers(calls) {

@@ -92,6 +92,8 @@ extension PageFiles {
             element('div.title', element('b', host.host), badge(tone, state)),
             element('p.faint', roles.concat(host.addresses?.slice(0, 1) ?? []).join(' · ')),
             !host.here && element('p.tinted', 'last seen ', ago(host.last_seen)),
+            Math.abs(host.clock_ahead_seconds) >= 5 && element('p.warn.tinted',
+              `its clock is ${span(Math.abs(host.clock_ahead_seconds) * 1000)} ${host.clock_ahead_seconds > 0 ? 'ahead' : 'behind'}`),
             element('div.chips',
               shown.map(service => element(`a.chip.dot.${service.tone}`, {href: '#' + service.name, title: service.state}, service.label)),
               own.length > shown.length && element('span.chip.idle', `${own.length - shown.length} more`),
@@ -187,13 +189,19 @@ extension PageFiles {
 
         function historySection(route, command) {
           const events = knownEvents(route).filter(event => fits(event.name, event.host, event.kind, event.text));
-          return section('History', command, element('div.card', !events.length ? empty(route, 'Nothing has happened yet.')
-            : table('history', events, 12, [
+          const remarks = sources.get(route)?.errors;
+          const tones = {start: 'ok', refusal: 'bad', trouble: 'warn', alert: 'warn', health: 'warn', move: 'warn'};
+          const tone = event => event.details?.exit_code ? 'bad' : tones[event.kind] ?? 'idle';
+          return section('History', command, element('div.card', !events.length ? empty(route, 'Nothing has happened yet.') : [
+            table('history', events, 10, [
               ['When', 'short.faint', event => ago(event.time)],
-              ['Name', 'name', event => link(event.name ?? '')],
+              ['Service', 'name', event => link(event.name ?? '')],
               ['Host', 'short', event => event.host, 'on'],
+              ['Kind', 'short', event => badge(tone(event), event.kind)],
               ['Event', 'long', event => event.text],
-            ])));
+            ]),
+            remarks && element('p.more.faint', remarks),
+          ]));
         }
 
         function logSection(name) {
@@ -217,7 +225,8 @@ extension PageFiles {
 
         // Complaints beside an answer, such as the name of a silent host.
         function complaints() {
-          const partial = [...sources].filter(([route, source]) => source.errors && (source.values.length || route === 'ps'));
+          const partial = [...sources].filter(([route, source]) => source.errors && !route.startsWith('history')
+            && (source.values.length || route === 'ps'));
           const lines = [...new Set(partial.flatMap(([, source]) => source.errors.split('\n')))];
           return [session.trouble && notice('bad', session.trouble), lines.length > 0 && notice('warn', lines.join('\n'))];
         }
@@ -235,7 +244,7 @@ extension PageFiles {
             element(`h1.dot.${tone}`, headline),
             element('p.faint', `${services.filter(service => service.runs).length} of ${count(services.length, 'service')}`
               + ` running, ${hosts.length - silent} of ${count(hosts.length, 'host')} up`),
-            element('div', complaints(), troubles(services, hosts)),
+            element('div', session.trouble ? complaints() : [troubles(services, hosts), complaints()]),
             section('Hosts', 'mesh hosts', element('div.hosts', hosts.map(host => hostCard(host, shown)))),
             section('Services', 'mesh ps', serviceTable(shown)),
             callSection(knownCalls().filter(call => fits(call.from, call.to)), services, 'mesh edges'),
@@ -269,7 +278,7 @@ extension PageFiles {
           fresh.querySelector('.log')?.setAttribute('data-filter', filter.value);
           patch(view, fresh);
           if (isAtEnd) view.querySelector('.log')?.scrollTo(0, 1e9);
-          document.getElementById('viewpoint').textContent = `seen from ${hosts.find(host => host.own).host} · read-only`;
+          document.getElementById('viewpoint').textContent = `seen from ${hosts.find(host => host.own).host}`;
           if (!performance.getEntriesByName('first view').length) performance.mark('first view');
         }
 

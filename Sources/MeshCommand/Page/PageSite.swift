@@ -1,6 +1,5 @@
 // The page's routes. Its data is the JSON of mesh's own verbs, so it shows what the user's commands would, and no more.
 
-import Glibc
 import SidecarProtocol
 
 struct PageSite {
@@ -8,7 +7,6 @@ struct PageSite {
     /// The options that name mesh's folders.
     let place: [String]
 
-    private static let patienceSeconds = 20
     private static let guards = [
         "Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
             + "img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
@@ -55,31 +53,23 @@ struct PageSite {
     /// The only commands that the page runs; nil for any other, and for a name that is no workload's.
     static func command(_ verb: String, about name: String?) -> [String]? {
         guard let name else {
-            if verb == "why" { return [verb, "--last", "100"] }
-            return ["ps", "status", "hosts", "edges", "history"].contains(verb) ? [verb] : nil
+            if verb == "why" || verb == "history" { return [verb, "--last", "100"] }
+            return ["ps", "status", "hosts", "edges"].contains(verb) ? [verb] : nil
         }
         let parts = name.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
         guard parts.count == 2, let workload = try? WorkloadName(namespace: parts[0], name: parts[1]) else {
             return nil
         }
         if verb == "logs" { return [verb, "\(workload)", "--tail", "500"] }
-        return verb == "history" ? [verb, "\(workload)"] : nil
+        return verb == "history" ? [verb, "\(workload)", "--last", "100"] : nil
     }
 
     /// A line of JSON about the run, and then its output as it is.
     private func output(of words: [String]) -> HTTPResponse {
-        let deadline = monotonicMilliseconds() + PageSite.patienceSeconds * 1_000
         var (output, complaints): ([UInt8], String) = ([], "")
         do throws(Complaint) {
-            guard let program = ProgramSearch.own("mesh") else {
-                throw Complaint("mesh is no longer installed", fix: "install it again")
-            }
-            let run = try ToolRun.run(
-                [program] + words + ["--json"] + place, hasStalled: { monotonicMilliseconds() > deadline })
+            let run = try ToolRun.mesh(words + ["--json"] + place)
             (output, complaints) = (run.output, run.complaints)
-            if monotonicMilliseconds() > deadline {
-                complaints += "mesh \(words[0]) didn't answer within \(PageSite.patienceSeconds) s\n"
-            }
         } catch { complaints = error.description }
         let facts: JSON = .object([
             "host": .text(WorkloadName.hostLabel(ownHostName())), "now": .number(WallClock.now()),

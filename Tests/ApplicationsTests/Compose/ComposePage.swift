@@ -74,13 +74,15 @@ enum ComposePage {
         | --- | --- |
         | `ps`, `inspect` | state, health, image, ports, labels, and the address by which this service reaches the other. No variables, no arguments of commands and no mounts, since they may hold secrets. Labels are shown as they are |
         | `events` | `create`, `start`, `die`, `destroy` and `health_status`, within about a second, from the moment of the request on. A change of labels counts as a new container, and restarts no program |
-        | `logs` | with `follow`, `tail`, `since`, `until` and `timestamps`. Instances of a service on one host share a log. A log on another host needs an operator's key on this one, as `mesh logs` does |
-        | `stats` | processor time and memory of containers on this host; zeros for the others |
+        | `logs` | with `follow`, `tail`, `since`, `until` and `timestamps`. |
+        | `stats` | processor time and memory: each second for containers on this host, every 5 s for the others. No traffic or disk figures |
         | `info`, `version`, `images`, `network ls` | the project's images, and one network. Every version of the API is taken |
         | every request that writes; `cp`, `export`, `top`, volumes | 403; 404. So Watchtower and Portainer's buttons can't work: use `update:` and `mesh apply` |
 
+        Logs and stats of containers on other hosts need an operator's key on the service's host, as `mesh logs` does.
+
         The socket lasts as long as its service runs, and takes 128 connections at once. Hosts of earlier releases have an empty folder
-        in its place. It is tried with docker 28's client, Python's `docker` and Traefik 3.7.
+        in its place, and their `mesh restart` drops a service's labels until the next `mesh apply`. It is tried with docker 28's client, Python's `docker` and Traefik 3.7.
 
         ## Traefik
 

@@ -27,6 +27,9 @@ import Testing
         #expect(actions(nil, web) == ["create", "start"] && actions(web, nil) == ["die", "destroy"])
         #expect(actions(web, try Self.container(run: 2)) == ["die", "start"])
         #expect(actions(web, moved) == ["die", "start"] && actions(web, failed) == ["die"])
+        var (reloaded, replaced) = (moved, moved)
+        (reloaded.run, replaced.run, replaced.since) = (2, 2, 60)
+        #expect(actions(moved, reloaded) == [] && actions(moved, replaced) == ["die", "start"])
         #expect(actions(web, healthy) == ["health_status: healthy"])
         #expect(
             actions(failed, try Self.container("web", .restarting, run: 0, restarts: 1)) == ["start", "die"])

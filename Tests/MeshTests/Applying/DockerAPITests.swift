@@ -127,6 +127,15 @@ struct DockerAPITests {
                 let labels = try JSON(parsing: answer)["Config"]["Labels"]
                 return labels["mesh.host"].text == names[1] && labels["colour"].text == "red"
             }
+            try await eventually("its log") {
+                let route = "http://localhost/containers/front/logs?stdout=1"
+                return try await hosts[1].does(DockerAPITests.curl + [route]).hasSuffix("\u{4}out\n")
+            }
+            try await eventually("its memory") {
+                let route = "http://localhost/containers/front/stats?stream=0&one-shot=1"
+                let answer = try await hosts[1].does(DockerAPITests.curl + [route])
+                return try JSON(parsing: answer)["memory_stats"]["usage"].number ?? 0 > 0
+            }
             _ = try await hosts[0].does(["rm", file])
         }
     }

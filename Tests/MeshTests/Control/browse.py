@@ -31,14 +31,16 @@ FACTS = """({
 class Browser:
     def __init__(self, profile: str) -> None:
         # Above 3 and 4, where Chromium wants them.
-        its_input, orders, answers, its_output = (
-            fcntl.fcntl(end, fcntl.F_DUPFD_CLOEXEC, 20) for end in (*os.pipe(), *os.pipe()))
+        ends = (*os.pipe(), *os.pipe())
+        its_input, orders, answers, its_output = (fcntl.fcntl(end, fcntl.F_DUPFD_CLOEXEC, 20) for end in ends)
         self.process = subprocess.Popen(
             ["bash", "-c", f'exec "$@" 3<&{its_input} 4>&{its_output}', "bash", "chromium", "--headless", "--no-sandbox",
              "--no-zygote", "--disable-gpu", "--disable-crash-reporter", "--disable-dev-shm-usage", "--no-first-run",
              "--disable-background-networking", "--disable-component-update", "--remote-debugging-pipe",
              f"--user-data-dir={profile}"],
             pass_fds=(its_input, its_output), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        for end in (*ends, its_input, its_output):
+            os.close(end)
         self.orders, self.answers, self.pending = orders, answers, b""
         self.number, self.session = 0, {}
         self.errors: list[str] = []
@@ -53,7 +55,9 @@ class Browser:
         os.write(self.orders, json.dumps(order).encode() + b"\0")
         while True:
             while b"\0" not in self.pending:
-                self.pending += os.read(self.answers, 1 << 20)
+                if not (more := os.read(self.answers, 1 << 20)):
+                    raise SystemExit("Chromium has ended")
+                self.pending += more
             first, self.pending = self.pending.split(b"\0", 1)
             message = json.loads(first)
             entry = message.get("params", {}).get("entry", {})
