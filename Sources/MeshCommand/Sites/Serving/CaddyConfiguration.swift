@@ -6,6 +6,8 @@ import SidecarProtocol
 struct CaddyConfiguration {
     /// The admin socket, in the folder in which Caddy begins.
     static let socket = "admin.sock"
+    /// While this file is there, each answer tells its client to close the connection.
+    static let closingFile = "closing"
 
     private let plan: SitePlan
     private let thumbprint: String?
@@ -70,9 +72,15 @@ struct CaddyConfiguration {
 
     // MARK: Servers
 
+    private static var closing: JSON {
+        let file = JSON.object(["root": .text("."), "try_files": .texts(["/" + closingFile])])
+        let header = JSON.object(["set": .object(["Connection": .texts(["close"])])])
+        return .route(.object(["file": file]), [.handler("headers", ["response": header])])
+    }
+
     private func plainServer(at port: UInt16) -> JSON {
         let own = plan.routes.filter { $0.site.httpPort == port }
-        var routes: [JSON] = []
+        var routes = [CaddyConfiguration.closing]
         if let thumbprint {
             let pattern = JSON.object([
                 "name": .text("acme"), "pattern": .text("^/\\.well-known/acme-challenge/([A-Za-z0-9_-]+)$"),
@@ -113,7 +121,7 @@ struct CaddyConfiguration {
         let inner = datagramPort(for: port)
         let quic = secure(first: [.route(limited, [.response(421)])], ["h1", "h3"])
         // Of several addresses of one server, Caddy 2.6 closes only the last at a reload.
-        return [("https-\(port)", secure(first: [offer], ["h1", "h2"]))]
+        return [("https-\(port)", secure(first: [CaddyConfiguration.closing, offer], ["h1", "h2"]))]
             + datagrams.map { ("quic-\(port)-\($0)", quic.adding(["listen": .texts(["\($0):\(inner)"])])) }
     }
 

@@ -21,6 +21,8 @@ struct SiteServer {
     private var startingSince: Int?
 
     private static let patienceMilliseconds = 20_000
+    /// A Caddy that has just begun gets its first certificates without a pause.
+    private static let youth = MonotonicTime.Span.seconds(15)
 
     init(paths: MeshPaths) { self.paths = paths }
 
@@ -60,7 +62,7 @@ struct SiteServer {
             }
             isStarting =
                 try needsStart || row?.state != .running
-                || !load(configuration, ports, into: row?.process ?? 0)
+                || !load(configuration, ports, into: row)
             problem = isStarting ? nil : loaded?.refusal
         } catch { problem = Complaint(error) }
         startingSince = isStarting ? startingSince ?? now : nil
@@ -195,8 +197,9 @@ struct SiteServer {
     ///
     /// - Returns: false while Caddy doesn't answer.
     private mutating func load(
-        _ configuration: CaddyConfiguration, _ ports: [ServicePort], into process: Int32
+        _ configuration: CaddyConfiguration, _ ports: [ServicePort], into row: KeptWorkload?
     ) throws -> Bool {
+        let process = row?.process ?? 0
         if let loaded, loaded.process == process, loaded.ports == ports { return true }
         // The folder's own path may be too long for a socket's address.
         let place = try CopiedFile(folder, O_RDONLY)
@@ -210,6 +213,10 @@ struct SiteServer {
         let datagrams = Dictionary(ports.filter { $0.protocol == .udp }.map { ($0.port, addresses) }) { $1 }
         let request = AdminQuestion.post(
             "/load", Array(configuration.json(datagrams: datagrams).description.utf8))
+        // A reload closes idle connections, on which a request may be under way. So busy clients are told to close theirs first.
+        let closing = "\(folder)/\(CaddyConfiguration.closingFile)"
+        defer { unlink(closing) }
+        if let row, row.span > SiteServer.youth, (try? KeyFiles.replace(closing, [])) != nil { sleep(1) }
         guard case .success(let answer) = AdminClient.ask([(socket, request)], patience: 30_000)[0] else {
             return false
         }
