@@ -23,7 +23,7 @@ struct Alerting {
     /// The time of the settings that each other manager has.
     private(set) var settingsTimes: [String: WallTime] = [:]
     var channels: [String: Channel] = [:]
-    var view = DomainView()
+    var view = DomainWatch()
     /// When something is due by time alone; nil where nothing is.
     var next: MonotonicTime?
     private var saved: AlertStatus

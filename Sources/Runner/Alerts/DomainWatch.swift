@@ -5,7 +5,7 @@ import Placement
 import Primitives
 import SidecarProtocol
 
-struct DomainView {
+struct DomainWatch {
     /// Since when each host is taken for dead.
     private var silentSince: [String: MonotonicTime] = [:]
     /// Since when this host has heard the store without a break.
@@ -47,8 +47,8 @@ struct DomainView {
                 continue
             }
             (view.silent[host], silent[host]) = (sheet.begun, silentSince[host] ?? now)
-            let loss = DomainView.loss(of: sheet)
-            if now - (silent[host] ?? now) >= DomainView.patience(with: sheet, isHeard: isHeard) {
+            let loss = DomainWatch.loss(of: sheet)
+            if now - (silent[host] ?? now) >= DomainWatch.patience(with: sheet, isHeard: isHeard) {
                 view.troubles.append(loss)
             } else {
                 view.unknown.insert(loss.key)
