@@ -122,11 +122,8 @@ struct DockerProject {
     private func completed(_ bare: DockerContainer, _ addresses: VirtualAddresses?) -> DockerContainer {
         var container = bare
         let name = container.slot.workload
-        if let addresses {
-            let own =
-                addresses.address(of: name) ?? VirtualAddresses.preferred(name, domain: addresses.domain)
-            container.address = "\(IPAddress(v4: own))"
-        }
+        // A service that the asking one may not call has none.
+        container.address = addresses?.address(of: name).map { "\(IPAddress(v4: $0))" } ?? ""
         let order = OrderScope.allCases.lazy.compactMap {
             StoredOrders.order(PlacementOrder.key(of: name), $0, in: paths)
         }.first { $0.wish != nil }

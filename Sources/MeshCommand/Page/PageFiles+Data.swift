@@ -62,7 +62,7 @@ extension PageFiles {
             case 'running':
               if (health === 'unhealthy') return ['bad', 'unhealthy'];
               if (health === 'starting') return ['warn', 'starting'];
-              if (entry.span_ms < 30000 && entry.restarts && hasFailed) return ['warn', 'restarted'];
+              if (entry.span_ms < 30000 && entry.restarts > 1 && hasFailed) return ['warn', 'restarted'];
               return entry.ready === false ? ['warn', 'not ready'] : ['ok', health ?? 'running'];
             case 'waiting': return ['bad', entry.waits || !entry.last_end ? 'waiting' : 'restarting'];
             case 'ended':
@@ -109,7 +109,8 @@ extension PageFiles {
               span: instance.uptime_seconds * 1000, note: instance.error ?? 'started by mesh-launch',
             });
           }
-          return services.sort((a, b) => a.label.localeCompare(b.label, 'en', {numeric: true}));
+          const {compare} = new Intl.Collator('en', {numeric: true});
+          return services.sort((a, b) => compare(a.label, b.label));
         }
 
         // One for each caller and callee, over all ports and hosts. mesh's own traffic is left out.

@@ -38,6 +38,7 @@ extension PageFiles {
         const fits = (...texts) => texts.join(' ').toLowerCase().includes(filter.value.trim().toLowerCase());
         const clip = (text, length) => text.length > length ? text.slice(0, length - 1) + '…' : text;
         const isWorkload = name => /^[a-z0-9-]+\/[a-z0-9-]+$/.test(name) && !name.startsWith('outside/');
+        const troubledFirst = services => services.toSorted((a, b) => (b.tone === 'bad') - (a.tone === 'bad'));
         const badge = (tone, text) => element(`span.badge.dot.${tone}`, text);
         const notice = (tone, ...parts) => element(`div.card.notice.${tone}`, parts);
 
@@ -83,11 +84,11 @@ extension PageFiles {
           ];
         }
 
-        function hostCard(host, services) {
+        function hostCard(host, services, limit) {
           const own = services.filter(service => service.host === host.host);
           const roles = [host.own && 'this host', host.manager && 'manager', host.version].filter(Boolean);
           const [tone, state] = !host.here ? ['bad', 'silent'] : host.pressure ? ['warn', `short of ${host.pressure}`] : ['ok', 'up'];
-          const shown = own.toSorted((a, b) => (b.tone === 'bad') - (a.tone === 'bad')).slice(0, 16);
+          const shown = troubledFirst(own).slice(0, limit);
           return element(`div.card.host.${tone}`,
             element('div.title', element('b', host.host), badge(tone, state)),
             element('p.faint', roles.concat(host.addresses?.slice(0, 1) ?? []).join(' · ')),
@@ -102,7 +103,7 @@ extension PageFiles {
 
         function serviceTable(services) {
           return element('div.card', !services.length ? empty('ps', 'Nothing runs yet. mesh apply FILE starts something.')
-            : table('services', services, 50, [
+            : table('services', services.length > 30 ? troubledFirst(services) : services, 30, [
               ['Service', 'name', service => link(service.label)],
               ['State', 'short', service => badge(service.tone, service.state)],
               ['Host', 'short', service => service.host, 'on'],
@@ -245,7 +246,7 @@ extension PageFiles {
             element('p.faint', `${services.filter(service => service.runs).length} of ${count(services.length, 'service')}`
               + ` running, ${hosts.length - silent} of ${count(hosts.length, 'host')} up`),
             element('div', session.trouble ? complaints() : [troubles(services, hosts), complaints()]),
-            section('Hosts', 'mesh hosts', element('div.hosts', hosts.map(host => hostCard(host, shown)))),
+            section('Hosts', 'mesh hosts', element('div.hosts', hosts.map(host => hostCard(host, shown, hosts.length > 4 ? 3 : 12)))),
             section('Services', 'mesh ps', serviceTable(shown)),
             callSection(knownCalls().filter(call => fits(call.from, call.to)), services, 'mesh edges'),
             refusalSection(knownRefusals().filter(refusal => fits(refusal.caller, refusal.tried, refusal.rule)), 'mesh why'),
