@@ -14,6 +14,7 @@ import SidecarProtocol
 final class SiteAgent {
     private let paths: MeshPaths
     private var plan = SitePlan([])
+    private var orderFiles: [String] = []
     private var store: SiteStore
     private var server: SiteServer
     private var peers = SitePeers()
@@ -40,10 +41,7 @@ final class SiteAgent {
         while true {
             let now = monotonicMilliseconds()
             let hasEnded = [peers.reap(at: now), renewal.reap(at: now)].contains(true)
-            let stamps = [
-                OrderScope.allCases.flatMap { SiteStore.stamp(paths.ordersFolder($0)) },
-                SiteStore.stamp(store.folder),
-            ]
+            let stamps = [orderPaths.flatMap(SiteStore.stamp), SiteStore.stamp(store.folder)]
             if hasEnded || stamps != seen || now >= looksAt {
                 guard let runner = try RunnerClient(paths) else {
                     throw Complaint("no runner runs", fix: "see mesh ps")
@@ -62,8 +60,15 @@ final class SiteAgent {
         }
     }
 
+    /// The folders of orders, and the files of those with sites, which a stop changes in place.
+    private var orderPaths: [String] {
+        OrderScope.allCases.map(paths.ordersFolder) + orderFiles
+    }
+
     private func readOrders(_ runner: RunnerClient) throws {
         plan = try SitePlan(runner)
+        orderFiles = Set(plan.routes.map { paths.orderFile(PlacementOrder.key(of: $0.workload), $0.scope) })
+            .sorted()
         host.name = ImageHost.ownName(paths) ?? ""
         host.status.hasKeys = VolumePeer.own(paths)?.mayRunEverything ?? true
         let keys = entries(of: paths.ordersFolder(.domain)).filter {
