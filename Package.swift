@@ -167,7 +167,8 @@ let package = Package(
         // A node of the hash table behind a socket, among other programs' nodes: Tests/RendezvousProbe/run.
         .executableTarget(
             name: "RendezvousProbe", dependencies: ["Primitives", "Rendezvous"],
-            path: "Tests/RendezvousProbe", exclude: ["run", "strangers.py"], swiftSettings: house),
+            path: "Tests/RendezvousProbe", exclude: ["run", "strangers.py", "transmission.py"],
+            swiftSettings: house),
         // Random input that is the same for the same seed.
         .target(name: "SeededInput", path: "Tests/SeededInput", swiftSettings: house),
         .testTarget(

@@ -73,7 +73,8 @@ struct AlertsFileTests {
     @Test("Slack and Discord get their own forms, in which nobody is mentioned")
     func chats() throws {
         let slack = JSON(parsing: Array(try request("{slack: 'https://a'}").body.utf8))?["text"].text
-        #expect(slack?.hasPrefix("*Alert: shop/web is restarting*\nshop/web on b: ended &lt;@all&gt;") == true)
+        let start = "*Alert: shop/web is restarting*\nshop/web on b: ended &lt;@all&gt;"
+        #expect(slack?.hasPrefix(start) == true)
         let discord = try #require(JSON(parsing: Array(try request("{discord: 'https://a'}").body.utf8)))
         #expect(
             discord["content"].text?.contains("mesh history shop/web") == true

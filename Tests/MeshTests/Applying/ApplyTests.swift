@@ -238,7 +238,7 @@ struct ApplyTests {
             #expect(try await mesh.host("mv", "-f", own + ".own", own).isSuccess)
             let applied = try await mesh.host("mesh", "apply", unit)
             #expect(applied.isSuccess && applied.error.contains("ExecStop has no effect"), "\(applied)")
-            let page = ["curl", "-sS", "--retry", "5", "--retry-connrefused", "http://nginx.mesh/"]
+            let page = ["curl", "-sSi", "--retry", "5", "--retry-connrefused", "http://nginx.mesh/"]
             let client = try await mesh.run("client", calls: ["nginx"], command: page)
             #expect(client.output.contains("nginx"), "\(client)")
             #expect(try await mesh.host("mesh", "rm", "nginx").isSuccess)
