@@ -1,16 +1,15 @@
 #include "CCrypto.h"
 
-#include <dlfcn.h>
 #include <limits.h>
 #include <pthread.h>
+
+#include "libcrypto.h"
 
 // The few names of libcrypto.so.3 that are used, declared here: its ABI is stable within version 3, and
 // so building needs none of its headers.
 enum { ctrl_get_tag = 0x10, ctrl_set_tag = 0x11 };
-static const uint64_t init_no_load_config = 0x80, init_no_atexit = 0x80000;
 
 static struct {
-    int (*init)(uint64_t, const void *);
     void *(*fetch)(void *, const char *, const char *);
     void *(*ctx_new)(void);
     void (*ctx_free)(void *);
@@ -23,25 +22,17 @@ static struct {
 static void *ciphers[2];
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
-static int find(void *library, const char *name, void *slot) {
-    void *symbol = dlsym(library, name);
-    *(void **)slot = symbol;
-    return symbol != NULL;
-}
-
 static void load(void) {
-    void *library = dlopen("libcrypto.so.3", RTLD_NOW | RTLD_LOCAL);
+    void *library = open_libcrypto("libcrypto.so.3", 0);
     if (library == NULL) return;
-    int found = find(library, "OPENSSL_init_crypto", &crypto.init)
-        && find(library, "EVP_CIPHER_fetch", &crypto.fetch)
+    int found = find(library, "EVP_CIPHER_fetch", &crypto.fetch)
         && find(library, "EVP_CIPHER_CTX_new", &crypto.ctx_new)
         && find(library, "EVP_CIPHER_CTX_free", &crypto.ctx_free)
         && find(library, "EVP_CipherInit_ex2", &crypto.cipher_init)
         && find(library, "EVP_CipherUpdate", &crypto.update)
         && find(library, "EVP_CipherFinal_ex", &crypto.final)
         && find(library, "EVP_CIPHER_CTX_ctrl", &crypto.ctrl);
-    // No openssl.cnf: a file of the host must not choose the provider that sees the keys.
-    if (!found || !crypto.init(init_no_load_config | init_no_atexit, NULL)) return;
+    if (!found) return;
     ciphers[MESH_AES_256_GCM] = crypto.fetch(NULL, "AES-256-GCM", NULL);
     ciphers[MESH_CHACHA20_POLY1305] = crypto.fetch(NULL, "ChaCha20-Poly1305", NULL);
 }

@@ -125,17 +125,23 @@ extension PeerLink {
             do throws(SessionError) {
                 session = try Session(
                     dialling: target, credential: credential, ciphers: PeerLink.ciphers,
+                    hybrid: PeerLink.hybrid,
                     makeEphemeral: PeerLink.ephemeral, at: now)
             } catch { return fail(error) }
         } else if let credentials {
             session = Session(
-                accepting: credentials, ciphers: PeerLink.ciphers, makeEphemeral: PeerLink.ephemeral, at: now)
+                accepting: credentials, ciphers: PeerLink.ciphers, hybrid: PeerLink.hybrid,
+                makeEphemeral: PeerLink.ephemeral, at: now)
         }
         flush()
         armTimer()
     }
 
     private static let ciphers = RecordCiphers.ofThisProcessor
+
+    private static var hybrid: HybridAgreement {
+        HybridAgreement(library: { MLKEM.system }, makeSeed: SecretBytes.random(count:))
+    }
 
     private static func ephemeral() -> X25519KeyPair { X25519KeyPair(secret: .random()) }
 

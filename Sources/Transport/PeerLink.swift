@@ -181,6 +181,9 @@ package final class PeerLink {
     /// The newest measurement.
     package var roundTrip: MonotonicTime.Span? { session?.roundTrip }
 
+    /// Whether the session's keys depend on ML-KEM, too.
+    package var isHybrid: Bool { session?.isHybrid == true }
+
     package var streamCount: Int { streams.count }
 
     /// The peer's address, where there is a connection.

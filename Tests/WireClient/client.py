@@ -1,6 +1,6 @@
 """A client of mesh/1 that was written from docs/WIRE.md alone: it fetches a page from a workload.
 
-    client.py RUNTIME NAMESPACE/NAME PORT PATH [--as NAME] [--ciphers 0]
+    client.py RUNTIME NAMESPACE/NAME PORT PATH [--as NAME] [--ciphers 0] [--mlkem]
 
 It is a sidecar without a workload: it asks the host's issuer for a certificate, finds the callee by its
 topic, shakes hands with its sidecar, and speaks HTTP on one stream.
@@ -232,7 +232,7 @@ def announcement(runtime: str, workload: str, answer: dict) -> dict:
 class Session:
     """A session with the callee's sidecar: records of frames."""
 
-    def __init__(self, callee: dict, static: X25519PrivateKey, answer: dict, ciphers: int) -> None:
+    def __init__(self, callee: dict, static: X25519PrivateKey, answer: dict, ciphers: int, hybrid: bool) -> None:
         address = callee[8][0]
         family = socket.AF_INET if len(address) == 6 else socket.AF_INET6
         self.socket = socket.socket(family)
@@ -259,8 +259,15 @@ class Session:
         sealed = noise.seal(public(static))
         noise.mix_key(static, message[:32])
         optional = {64: ciphers} if ciphers else {}
+        if hybrid:
+            from cryptography.hazmat.primitives.asymmetric.mlkem import MLKEM768PublicKey
+
+            assert 66 in proof, "the callee offers no ML-KEM key"
+            secret, optional[66] = MLKEM768PublicKey.from_public_bytes(proof[66]).encapsulate()
         sealed += noise.seal(encode({0: 1, 1: 1, 2: answer[3], 3: [answer[4]]} | optional))
         self.socket.sendall(struct.pack(">H", len(sealed)) + sealed)
+        if hybrid:
+            noise.chain, _ = noise.derive(secret)
         keys, aes = noise.derive(b""), bool(ciphers & proof.get(64, 0) & 1)
         if aes:
             keys = [keyed(key, 32, b"mesh/1 records AESGCM" + noise.hash) for key in keys]
@@ -313,10 +320,12 @@ def main() -> None:
     parser.add_argument("path")
     parser.add_argument("--as", dest="name", default="client")
     parser.add_argument("--ciphers", type=int, default=1, help="beside ChaChaPoly; 1 is AES-256-GCM")
+    parser.add_argument("--mlkem", action="store_true", help="insist on ML-KEM-768; needs cryptography 48")
     options = parser.parse_args()
     static, _, answer = certificate(options.runtime, options.name)
     callee = announcement(options.runtime, options.workload, answer)
-    page = fetch(Session(callee, static, answer, options.ciphers), answer, options.port, options.path)
+    session = Session(callee, static, answer, options.ciphers, options.mlkem)
+    page = fetch(session, answer, options.port, options.path)
     print(page.partition(b"\r\n\r\n")[2].decode(), end="")
 
 

@@ -1,11 +1,12 @@
 // The ciphers of records of 1 KiB and more, by OpenSSL's libcrypto, loaded at first use.
 //
-// Nothing links libcrypto: it is opened by name when the first large record comes, so a sidecar that
-// never carries one doesn't pay for it, and a host without it still works (the caller uses libsodium).
+// Nothing links libcrypto: it is opened by name when the first large record comes, so a process that
+// never needs it doesn't pay for it, and a host without it still works (the caller uses libsodium).
 #pragma once
 #include <stddef.h>
 #include <stdint.h>
 
+#include "mlkem.h"
 #include "secrets.h"
 
 typedef enum { MESH_CHACHA20_POLY1305, MESH_AES_256_GCM } mesh_bulk_kind;

@@ -52,6 +52,11 @@ struct PingReport {
                 isOwnCall: session["dialled_by"].text == "self"),
         ])
         facts.add(["session", sessionText(session)])
+        if let keys = session["key_agreement"].text {
+            facts.add([
+                "keys", keys == "X25519" ? "X25519 alone; ML-KEM-768 needs OpenSSL 3.5 at both ends" : keys,
+            ])
+        }
         if told["unsealed"].bool == true {
             facts.add(["bytes", "of TCP stay inside this host's kernel, and aren't sealed there"])
         }

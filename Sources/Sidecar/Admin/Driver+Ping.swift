@@ -73,7 +73,7 @@ extension Driver {
             json.member(
                 "unsealed",
                 view?.isCalled == true && network?.datapath == .veth && link?.lendsSockets == true)
-            if let session = view?.session { Driver.write(session, to: &json) }
+            if let session = view?.session { Driver.write(session, link, to: &json) }
             if let roundTrip { json.member("round_trip_us", roundTrip.nanoseconds / 1000) }
             if let outbound = view?.outbound {
                 json.member("verdicts", array: outbound) { Driver.write($1, to: &$0) }
@@ -83,9 +83,10 @@ extension Driver {
         }
     }
 
-    private static func write(_ session: PeerView.Session, to json: inout JSONWriter) {
+    private static func write(_ session: PeerView.Session, _ link: PeerLink?, to json: inout JSONWriter) {
         json.member("session") { json in
             json.member("handshake", "Noise_XK_25519_ChaChaPoly_SHA256")
+            json.member("key_agreement", link?.isHybrid == true ? "X25519+ML-KEM-768" : "X25519")
             json.member("dialled_by", session.isInitiator ? "self" : "peer")
             json.member("path", session.path.rawValue)
             json.member("obstacle", session.obstacle)

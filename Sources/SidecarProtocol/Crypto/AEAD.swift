@@ -7,8 +7,7 @@
 //   `bulkByteCountMinimum` goes to libsodium, what isn't goes to libcrypto, which is loaded when the
 //   first such record comes. Where it can't be loaded, libsodium does all.
 //
-//   The forms on arrays serve handshakes and small control messages. They never load libcrypto, so that
-//   a sidecar that only holds sessions stays small.
+//   The forms on arrays serve handshakes and small control messages. They never load libcrypto.
 
 import CCrypto
 import CSodium
@@ -241,9 +240,9 @@ extension AEAD {
 }
 
 extension UnsafeRawBufferPointer {
-    fileprivate var octets: UnsafePointer<UInt8>? { baseAddress?.assumingMemoryBound(to: UInt8.self) }
+    var octets: UnsafePointer<UInt8>? { baseAddress?.assumingMemoryBound(to: UInt8.self) }
 }
 
 extension UnsafeMutableRawBufferPointer {
-    fileprivate var octets: UnsafeMutablePointer<UInt8>? { baseAddress?.assumingMemoryBound(to: UInt8.self) }
+    var octets: UnsafeMutablePointer<UInt8>? { baseAddress?.assumingMemoryBound(to: UInt8.self) }
 }

@@ -105,8 +105,11 @@ package struct HandshakeState {
     }
 
     /// Split. To ask for it before the handshake is complete is a programmer's error.
-    package consuming func split() -> NoiseTransport {
+    ///
+    /// - Parameter secret: of a further agreement in the payloads; MixKey takes it first.
+    package consuming func split(mixing secret: SecretBytes? = nil) -> NoiseTransport {
         precondition(isComplete, "the handshake isn't complete")
+        if let secret { symmetricState.mixKey(secret) }
         let (initiators, responders) = symmetricState.split()
         return NoiseTransport(
             send: isInitiator ? initiators : responders, receive: isInitiator ? responders : initiators,

@@ -3,13 +3,16 @@
 import Primitives
 
 /// Canonical CBOR: 0 and 1 the range of versions, 2 the leaf, 3 its chain (one issuer), 64 further ciphers of
-/// records, where there are any; between nodes 100, the statements about managers, and 180, the sender's time.
+/// records, where there are any, 66 ML-KEM's key or ciphertext; between nodes 100, the statements about managers, and 180, the
+/// sender's time.
 struct PeerProof {
     var versions: ClosedRange<UInt8>
     var certificate: [UInt8]
     /// Its issuer's.
     var issuer: [UInt8]
     var ciphers: RecordCiphers
+    /// See `HybridAgreement`.
+    var encapsulation: [UInt8]?
     var statements: [[UInt8]] = []
     var time: WallTime?
 
@@ -26,6 +29,7 @@ struct PeerProof {
         fields[2] = .bytes(certificate)
         fields[3] = .array([.bytes(issuer)])
         if !ciphers.isEmpty { fields[64] = .unsigned(ciphers.rawValue) }
+        fields[66] = encapsulation.map { .bytes($0) }
         if !statements.isEmpty { fields[100] = .array(statements.map { .bytes($0) }) }
         if let time { fields[180] = .unsigned(UInt64(clamping: time.milliseconds)) }
         return fields.item.encoded()
@@ -44,6 +48,7 @@ struct PeerProof {
             guard issuers.count == 1 else { throw CBORError.unexpected(field: "chain") }
             issuer = issuers[0]
             ciphers = RecordCiphers(rawValue: fields[64] == nil ? 0 : try fields.unsigned(64, "ciphers"))
+            if fields[66] != nil { encapsulation = try fields.bytes(66, "ML-KEM") }
             if fields[100] != nil { statements = try fields.byteStrings(100, "statements") }
             if case .unsigned(let stated)? = fields[180], stated <= Limits.wallTimeMaximum {
                 time = WallTime(milliseconds: Int64(stated))

@@ -21,7 +21,7 @@
 enum RekeyState {
     case idle
     case sentFirst(HandshakeState, Credential)
-    case sentSecond(HandshakeState)
+    case sentSecond(HandshakeState, MLKEM.KeyPair?)
     /// Waits for REKEYED; then this transport's receiving key is in force.
     case sentThird(HandshakeResult)
 

@@ -37,12 +37,12 @@ extension Session {
             case .awaitingFirstFlight(let source):
                 let handshake = try ResponderHandshake(
                     FirstFlight(parsing: Array(unit)), credentials: source, versions: versions,
-                    ciphers: ciphers,
+                    ciphers: ciphers, hybrid: hybrid,
                     ephemeral: makeEphemeral, at: now.wall, output: &rawOutput)
                 phase = .awaitingMessage3(handshake)
             case .awaitingMessage2(var handshake):
                 let result = try handshake.receive(
-                    Array(unit.dropFirst(2)), at: now.wall, output: &rawOutput)
+                    Array(unit.dropFirst(2)), hybrid, at: now.wall, output: &rawOutput)
                 establish(result, at: now)
             case .awaitingMessage3(var handshake):
                 establish(try handshake.receive(Array(unit.dropFirst(2)), at: now.wall), at: now)

@@ -25,7 +25,7 @@ extension Session {
     func establish(_ result: HandshakeResult, at now: Now) {
         phase = .established
         transport = result.transport
-        own = result.own
+        (own, isHybrid) = (result.own, result.isHybrid)
         if let credentials { credential = credentials.current }
         let peer = SessionPeer(
             result.peer.chain, validUntil: result.peer.validUntil, bundle: result.bundle,
@@ -64,10 +64,11 @@ extension Session {
             s: own.staticKey, e: makeEphemeral(), rs: nil)
         do {
             _ = try state.readMessage(Array(body))
-            let proof = PeerProof(own, versions: versions, ciphers: ciphers).encoded
-            pending.append(.rekey2, StreamID(number: 0), try state.writeMessage(payload: proof))
+            var proof = PeerProof(own, versions: versions, ciphers: ciphers)
+            let offered = hybrid.offer(in: &proof)
+            pending.append(.rekey2, StreamID(number: 0), try state.writeMessage(payload: proof.encoded))
+            rekey = .sentSecond(state, offered)
         } catch { throw .handshake(error) }
-        rekey = .sentSecond(state)
         clocks.rekeyBegan(at: now)
     }
 
@@ -77,21 +78,20 @@ extension Session {
         }
         rekey = .idle
         let payload: [UInt8]
-        let message: [UInt8]
-        do {
-            payload = try state.readMessage(Array(body))
-            let own = PeerProof(credential, versions: versions, ciphers: ciphers)
-            message = try state.writeMessage(payload: own.encoded)
-        } catch { throw .handshake(error) }
+        do { payload = try state.readMessage(Array(body)) } catch { throw .handshake(error) }
         let proof = try PeerProof(parsing: payload)
         // By the newest bundle, which may have come since the first message.
         let bundle = self.credential.bundle
         let verified = try proof.verified(
             by: bundle, staticKey: peer.staticKey, expected: peer.certificate.subject, at: now.wall)
+        var own = PeerProof(credential, versions: versions, ciphers: ciphers)
+        let secret = try hybrid.answer(proof, in: &own)
+        let message: [UInt8]
+        do { message = try state.writeMessage(payload: own.encoded) } catch { throw .handshake(error) }
         pending.append(.rekey3, StreamID(number: 0), message)
         pending.endKey()
         let result = HandshakeResult(
-            transport: state.split().changed(to: ciphers.choice(with: proof.ciphers)), peer: verified,
+            state, ciphers.choice(with: proof.ciphers), mixing: secret, peer: verified,
             bundle: bundle.sequence, own: credential)
         nextSend = result.transport.send
         rekey = .sentThird(result)
@@ -100,7 +100,7 @@ extension Session {
     func readRekey3(
         _ body: UnsafeRawBufferPointer, isLast: Bool, at now: Now
     ) throws(SessionError) {
-        guard case .sentSecond(var state) = rekey, isLast, let peer, let own else {
+        guard case .sentSecond(var state, let offered) = rekey, isLast, let peer, let own else {
             throw .unexpectedRekey
         }
         rekey = .idle
@@ -112,7 +112,8 @@ extension Session {
             by: credential.bundle, staticKey: staticKey, expected: peer.certificate.subject,
             at: now.wall)
         let result = HandshakeResult(
-            transport: state.split().changed(to: ciphers.choice(with: proof.ciphers)), peer: verified,
+            state, ciphers.choice(with: proof.ciphers),
+            mixing: try HybridAgreement.secret(in: proof, for: offered), peer: verified,
             bundle: credential.bundle.sequence, own: own)
         pending.append(.rekeyed)
         pending.endKey()
@@ -133,7 +134,7 @@ extension Session {
         self.transport = NoiseTransport(
             send: transport.send, receive: transport.receive,
             handshakeHash: result.transport.handshakeHash)
-        own = result.own
+        (own, isHybrid) = (result.own, result.isHybrid)
         let renewed = SessionPeer(
             result.peer.chain, validUntil: result.peer.validUntil, bundle: result.bundle,
             handshakeHash: peer.handshakeHash, isInitiator: isInitiator)

@@ -40,6 +40,7 @@ package final class Session {
     let versions: ClosedRange<UInt8>
     /// What records may use beside ChaChaPoly.
     let ciphers: RecordCiphers
+    let hybrid: HybridAgreement
     /// A fresh ephemeral key pair for each handshake; used once.
     let makeEphemeral: () -> X25519KeyPair
     /// What we prove ourselves with in the next handshake.
@@ -48,6 +49,8 @@ package final class Session {
 
     // Once established.
     package internal(set) var peer: SessionPeer?
+    /// Whether its keys depend on ML-KEM, too.
+    package internal(set) var isHybrid = false
     var transport: NoiseTransport?
     /// What we proved ourselves with in the newest handshake.
     var own: Credential?
@@ -76,7 +79,7 @@ package final class Session {
     package init(
         dialling target: DialTarget, credential: Credential,
         versions: ClosedRange<UInt8> = Preamble.versions, ciphers: RecordCiphers = [],
-        makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
+        hybrid: HybridAgreement = .off, makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
     ) throws(SessionError) {
         let handshake = try InitiatorHandshake(
             target: target, credential: credential, versions: versions, ciphers: ciphers,
@@ -86,14 +89,15 @@ package final class Session {
         nextLocalStream = 1
         credentials = nil
         (self.credential, self.versions, self.makeEphemeral) = (credential, versions, makeEphemeral)
-        self.ciphers = ciphers
+        (self.ciphers, self.hybrid) = (ciphers, hybrid)
         clocks = SessionClocks(start: now.monotonic, isInitiator: true)
     }
 
     /// The accepting side.
     package init(
         accepting credentials: CredentialSource, versions: ClosedRange<UInt8> = Preamble.versions,
-        ciphers: RecordCiphers = [], makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
+        ciphers: RecordCiphers = [], hybrid: HybridAgreement = .off,
+        makeEphemeral: @escaping () -> X25519KeyPair, at now: Now
     ) {
         phase = .awaitingFirstFlight(credentials)
         isInitiator = false
@@ -101,6 +105,7 @@ package final class Session {
         self.credentials = credentials
         credential = credentials.current
         (self.versions, self.ciphers, self.makeEphemeral) = (versions, ciphers, makeEphemeral)
+        self.hybrid = hybrid
         clocks = SessionClocks(start: now.monotonic, isInitiator: false)
     }
 

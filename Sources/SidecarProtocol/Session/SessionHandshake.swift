@@ -11,7 +11,7 @@
 // initiator's last message, and the responder sends nothing at all to who can't make the tag.
 //
 // The handshake itself is ChaChaPoly's. Records are AESGCM's where both proofs have it: nobody between the two can
-// change a proof, and the records' keys depend on both.
+// change a proof, and the records' keys depend on both. The proofs carry ML-KEM, too (`HybridAgreement`).
 
 import Primitives
 
@@ -23,6 +23,17 @@ struct HandshakeResult {
     var bundle: UInt64
     /// What we proved ourselves with.
     var own: Credential
+    /// Whether the keys depend on ML-KEM, too.
+    let isHybrid: Bool
+
+    /// - Parameter secret: ML-KEM's.
+    init(
+        _ state: HandshakeState, _ cipher: NoiseCipher, mixing secret: SecretBytes?, peer: VerifiedIdentity,
+        bundle: UInt64, own: Credential
+    ) {
+        (transport, isHybrid) = (state.split(mixing: secret).changed(to: cipher), secret != nil)
+        (self.peer, self.bundle, self.own) = (peer, bundle, own)
+    }
 }
 
 struct InitiatorHandshake {
@@ -60,7 +71,7 @@ struct InitiatorHandshake {
 
     /// Reads message 2 and writes message 3.
     mutating func receive(
-        _ message: [UInt8], at now: WallTime, output: inout [UInt8]
+        _ message: [UInt8], _ hybrid: HybridAgreement, at now: WallTime, output: inout [UInt8]
     ) throws(SessionError) -> HandshakeResult {
         let proof = try PeerProof(parsing: try readMessage(message))
         guard highestCommonVersion(offered, proof.versions) == chosen else {
@@ -69,10 +80,11 @@ struct InitiatorHandshake {
         let peer = try proof.verified(
             by: credential.bundle, staticKey: target.staticKey, expected: .workload(target.workload),
             at: now)
-        let own = PeerProof(credential, versions: offered, ciphers: ciphers)
+        var own = PeerProof(credential, versions: offered, ciphers: ciphers)
+        let secret = try hybrid.answer(proof, in: &own)
         appendMessage(try writeMessage(own.encoded), to: &output)
         return HandshakeResult(
-            transport: state.split().changed(to: ciphers.choice(with: proof.ciphers)), peer: peer,
+            state, ciphers.choice(with: proof.ciphers), mixing: secret, peer: peer,
             bundle: credential.bundle.sequence, own: credential)
     }
 
@@ -91,11 +103,13 @@ struct ResponderHandshake {
     private let ciphers: RecordCiphers
     /// The newest one: that of a credential that has been replaced may not know the peer's root yet.
     private let bundle: TrustBundle
+    private let offered: MLKEM.KeyPair?
 
     /// Reads the first flight and writes message 2.
     init(
         _ flight: FirstFlight, credentials: CredentialSource, versions: ClosedRange<UInt8>,
-        ciphers: RecordCiphers, ephemeral: () -> X25519KeyPair, at now: WallTime, output: inout [UInt8]
+        ciphers: RecordCiphers, hybrid: HybridAgreement, ephemeral: () -> X25519KeyPair, at now: WallTime,
+        output: inout [UInt8]
     ) throws(SessionError) {
         guard flight.preamble.pattern == .xk else { throw .malformedPreamble }
         guard flight.preamble.domain == credentials.current.bundle.id else { throw .otherDomain }
@@ -114,7 +128,8 @@ struct ResponderHandshake {
             e: ephemeral(), rs: nil)
         do {
             _ = try state.readMessage(flight.message)
-            let own = PeerProof(credential, versions: versions, ciphers: ciphers)
+            var own = PeerProof(credential, versions: versions, ciphers: ciphers)
+            offered = hybrid.offer(in: &own)
             appendMessage(try state.writeMessage(payload: own.encoded), to: &output)
         } catch { throw .handshake(error) }
     }
@@ -129,7 +144,8 @@ struct ResponderHandshake {
         let proof = try PeerProof(parsing: payload)
         let peer = try proof.verified(by: bundle, staticKey: staticKey, expected: nil, at: now)
         return HandshakeResult(
-            transport: state.split().changed(to: ciphers.choice(with: proof.ciphers)), peer: peer,
+            state, ciphers.choice(with: proof.ciphers),
+            mixing: try HybridAgreement.secret(in: proof, for: offered), peer: peer,
             bundle: bundle.sequence, own: credential)
     }
 }

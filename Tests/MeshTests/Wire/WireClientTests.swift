@@ -36,4 +36,32 @@ struct WireClientTests {
             }
         }
     }
+
+    @Test(
+        "sidecars with OpenSSL 3.5 agree on ML-KEM with each other and with that client, and serve others as before"
+    )
+    func hybrid() async throws {
+        try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
+            let library = try mesh.copyTool("conda/lib/libcrypto.so.3", into: mesh.work)
+            let python = try mesh.copyTool("python", into: mesh.work)
+            let newer = ["LD_PRELOAD": library, "MESH_ENVIRONMENT": "LD_PRELOAD"]
+            try mesh.write("the page\n", to: "index.html")
+            _ = try mesh.launch(
+                "web", serves: ["8080"], accepts: ["client", "new"], environment: newer,
+                command: ["/usr/bin/python3", "-m", "http.server", "8080"])
+            _ = try mesh.launch("new", calls: ["web"], environment: newer, command: ["sleep", "600"])
+            try await eventually("a session with ML-KEM") {
+                try await mesh.host("mesh", "ping", "web", "--from", "new").output.contains(
+                    "X25519+ML-KEM-768")
+            }
+            let client = try mesh.write(String(contentsOfFile: Self.client, encoding: .utf8), to: "client.py")
+            let words = ["/usr/bin/python3", client, mesh.runtime, "default/web", "8080", "/"]
+            for option in [["--mlkem"], []] {
+                try await eventually("the page, with \(option)") {
+                    try await mesh.start(words + option, as: "client", environment: ["PYTHONPATH": python])
+                        .outcome().line == "the page"
+                }
+            }
+        }
+    }
 }

@@ -124,7 +124,8 @@ final class SessionPair {
         calleeKey: X25519PublicKey? = nil, announced: ClosedRange<UInt8> = 1...1,
         callerVersions: ClosedRange<UInt8> = 1...1, calleeVersions: ClosedRange<UInt8> = 1...1,
         source: CredentialSource? = nil, wall: WallTime = TestDomain.start,
-        ciphers: (caller: RecordCiphers, callee: RecordCiphers) = ([], [])
+        ciphers: (caller: RecordCiphers, callee: RecordCiphers) = ([], []),
+        hybrid: (caller: HybridAgreement, callee: HybridAgreement) = (.off, .off)
     ) throws {
         now = Now(monotonic: MonotonicTime(nanoseconds: 1_000_000_000), wall: wall)
         self.source = source ?? CredentialSource(callee)
@@ -137,11 +138,11 @@ final class SessionPair {
             End(
                 try Session(
                     dialling: target, credential: caller, versions: callerVersions, ciphers: ciphers.caller,
-                    makeEphemeral: one.next, at: now)),
+                    hybrid: hybrid.caller, makeEphemeral: one.next, at: now)),
             End(
                 Session(
                     accepting: self.source, versions: calleeVersions, ciphers: ciphers.callee,
-                    makeEphemeral: two.next, at: now)),
+                    hybrid: hybrid.callee, makeEphemeral: two.next, at: now)),
         ]
     }
 

@@ -111,8 +111,10 @@ struct SessionMutationTests {
         }
         ControlFrame.open(StreamID(number: 7), webOpen).encode(into: &frames)
         let flight = pair.ends[1].wire
+        var proof = PeerProof(credential, versions: 1...1)
+        proof.encapsulation = [1, 2, 3]
         let seeds: [[UInt8]] = [
-            flight, PeerProof(credential, versions: 1...1).encoded, frames.bytes, Array(flight[..<60]),
+            flight, proof.encoded, frames.bytes, Array(flight[..<60]),
         ]
         var numbers = SeededNumbers(state: 77)
         for seed in seeds { check(seed) }
