@@ -19,6 +19,8 @@ package struct ComposeProject: Sendable {
         package var tree: (ComposeSource) throws(FileNote) -> [ComposeValue]
         /// The text of a file; nil where there is none.
         package var read: (String) throws(FileNote) -> String?
+        /// The command that decrypts a file; nil for one that isn't encrypted.
+        package var decryption: (String) -> SecretCommand? = { _ in nil }
 
         package init(
             variables: [String: String] = [:], profiles: Set<String> = [], name: String? = nil,

@@ -85,10 +85,7 @@ extension ComposeService {
             guard let entry = project.root["secrets"]?.entries.first(where: { $0.key == name }) else {
                 throw item.note("\(name) isn't below secrets:", fix: "add \"\(name): {file: …}\" there")
             }
-            build.secrets[item["target"]?.text ?? name] =
-                if let file = entry.value["file"] {
-                    .copy(file.source.whole(try file.string("file"), home: surroundings.home))
-                } else { .text(try content(of: entry)) }
+            build.secrets[item["target"]?.text ?? name] = try source(of: entry, isSecret: true)
         }
     }
 }

@@ -273,17 +273,16 @@ extension ComposeService {
             }
             let target = try item["target"]?.string("target") ?? name
             let place = target.hasPrefix("/") ? target : folder + target
-            let file = try entry.value["file"].map { (file) throws(FileNote) in
-                file.source.whole(try file.string("file"), home: surroundings.home)
+            let content = try source(of: entry, isSecret: section == "secrets")
+            if case .output(let command) = content {
+                tell(.otherwise("mesh apply takes \(name) from \(command.words[0])"), at: item.line)
             }
             let hasOwner = ["uid", "gid", "mode"].contains { item[$0] != nil }
-            if let file, !hasOwner {
+            if case .copy(let file) = content, !hasOwner {
                 try mount(.path(file), at: place, isReadOnly: true, item)
                 workload.grantedPaths.append(file)
                 continue
             }
-            let content: ComposeWorkload.KeptFile.Content
-            if let file { content = .copy(file) } else { content = .text(try self.content(of: entry)) }
             // It becomes a path.
             let volume = try item.checked { () throws(ConfigurationError) in
                 try ConfigurationGrammar.volumeName(

@@ -163,7 +163,8 @@ package struct ComposeService {
             if text == nil, entry.key.contains(":") {
                 tell(
                     .otherwise(
-                        "\"\(entry.key.prefix(80))\" has no = in it, and sets nothing: write NAME=value"),
+                        "\"\(entry.key.prefix { $0 != ":" }.prefix(80)):…\" has no = in it, and sets nothing: write NAME=value"
+                    ),
                     at: entry.line)
             }
             own[entry.key] = text

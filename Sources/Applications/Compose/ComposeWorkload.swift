@@ -20,6 +20,8 @@ package struct ComposeWorkload: Sendable {
             case text(String)
             /// What lies at this path.
             case copy(String)
+            /// All that this command prints.
+            case output(SecretCommand)
         }
 
         /// The volume's name.

@@ -17,7 +17,11 @@ struct AppliedCompose {
     /// - Parameters:
     ///   - files: whole paths; a later file overrides those before it.
     ///   - place: where kept wishes lie.
-    init(_ files: [String], _ options: ComposeOptions, trustDomain: String?, place: MeshPaths) throws {
+    ///   - runsCommands: whether the commands of secrets run now, so that a new value is a change.
+    init(
+        _ files: [String], _ options: ComposeOptions, trustDomain: String?, place: MeshPaths,
+        runsCommands: Bool = false
+    ) throws {
         let folder = ComposeFolder(files, isExact: !options.file.isEmpty)
         source = folder.files[0]
         do {
@@ -43,6 +47,11 @@ struct AppliedCompose {
                     folder: plan.project.folder, way: ", by a file in a volume"))
         }
         SharedVolumes.complete(&workloads, in: place)
+        if runsCommands, refusals.isEmpty {
+            for case .output(let command) in networks.workloads.flatMap(\.files).map(\.content) {
+                _ = try SecretSources.output(of: command)
+            }
+        }
         GrantedFiles.mark(&workloads, in: place)
     }
 

@@ -28,8 +28,10 @@ struct AppliedFiles {
     /// - Parameters:
     ///   - paths: without any, the compose project that the current folder is in.
     ///   - place: where kept wishes lie.
+    ///   - runsCommands: whether the commands of secrets run.
     init(
-        _ paths: [String], trustDomain: String?, options: ComposeOptions? = nil, place: MeshPaths = .current()
+        _ paths: [String], trustDomain: String?, options: ComposeOptions? = nil,
+        place: MeshPaths = .current(), runsCommands: Bool = false
     ) throws {
         self.trustDomain = trustDomain
         searchPath = getenv("PATH").map { String(cString: $0) } ?? ""
@@ -74,7 +76,8 @@ struct AppliedFiles {
         for file in composed { try AlertsFile.refuse(inCompose: file) }
         if !composed.isEmpty {
             let project = try AppliedCompose(
-                composed, options ?? ComposeOptions.parse([]), trustDomain: trustDomain, place: place)
+                composed, options ?? ComposeOptions.parse([]), trustDomain: trustDomain, place: place,
+                runsCommands: runsCommands)
             take(project.workloads)
             compose = project
         }
@@ -120,7 +123,9 @@ struct AppliedFiles {
     private mutating func add(
         _ path: String, as source: String, called name: String? = nil, isFound: Bool = false
     ) throws {
-        let bytes = try ConfigurationSource.content(path)
+        var bytes = try ConfigurationSource.content(path)
+        // Its keys are readable. Other encrypted files of a folder need no key.
+        if bytes.contains("mesh: ".utf8) { bytes = try SOPSFile.plain(bytes, at: path) }
         let folder = String(source[..<(source.lastIndex(of: "/") ?? source.startIndex)])
         if bytes.contains("alerts".utf8), ConfigurationKind(bytes) == .alerts,
             !isFound || bytes.contains("mesh:".utf8)

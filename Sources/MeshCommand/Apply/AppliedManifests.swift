@@ -63,7 +63,8 @@ struct AppliedManifests {
         let source = ComposeSource(path: path, folder: ComposeFolder.folder(of: path))
         let bytes: [UInt8]
         do throws(Complaint) {
-            bytes = try FileContent.read(path, atMost: Limits.composeFileBytesMaximum + 1)
+            bytes = try SOPSFile.plain(
+                try FileContent.read(path, atMost: Limits.composeFileBytesMaximum + 1), at: path)
         } catch { throw FileNote(1, ConfigurationError(error.what, fix: error.fix), file: path) }
         let text = String(decoding: (try? SavedText.utf8(bytes)) ?? bytes, as: UTF8.self)
         if let line = ManifestText.templateLine(in: text),

@@ -50,7 +50,8 @@ struct Apply: Verb {
     func answer() throws -> Answer {
         let trustDomain = domain.trustDomain
         let paths = options.place.paths
-        var applied = try AppliedFiles(files, trustDomain: trustDomain, options: compose, place: paths)
+        var applied = try AppliedFiles(
+            files, trustDomain: trustDomain, options: compose, place: paths, runsCommands: true)
         try applied.compose?.refuse()
         try applied.compose?.refuseStrangers(in: paths)
         try applied.alerts?.refuse(options.place, isTrial: diff)

@@ -71,6 +71,7 @@ struct ComposeNeeds {
         switch file.content {
         case .text(let text): content = Array(text.utf8)
         case .copy(let path): content = try FileContent.read(path, atMost: 64 << 20)
+        case .output(let command): content = try SecretSources.output(of: command)
         }
         let draft = "\(place).\(getpid())"
         try ComposeNeeds.write(content, to: draft)

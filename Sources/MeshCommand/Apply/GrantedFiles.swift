@@ -29,6 +29,7 @@ enum GrantedFiles {
                     switch file.content {
                     case .text(let text): SHA256.hash(Array(text.utf8)).hex
                     case .copy(let path): hash(ofFile: path)
+                    case .output(let command): SecretSources.known(command).map { SHA256.hash($0).hex }
                     }
                 lines.append("\(wanted ?? "") \(file.owner ?? "") \(file.mode)")
                 let written = hash(

@@ -143,6 +143,10 @@ struct ImageBuilds {
             case .copy(let path): options += ["--secret", "id=\(name),src=\(path)"]
             case .text(let text):
                 options += ["--secret", "id=\(name),src=\(try buildah.file("secret-\(index)", text))"]
+            case .output(let command):
+                let path = try buildah.file("secret-\(index)", "")
+                try ComposeNeeds.write(try SecretSources.output(of: command), to: path)
+                options += ["--secret", "id=\(name),src=\(path)"]
             }
         }
         return options

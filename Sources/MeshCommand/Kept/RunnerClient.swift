@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 final class RunnerClient {
     /// Once the runner serves: its first start may have moved the runtime folder (`MeshPaths`).
@@ -110,7 +111,9 @@ final class RunnerClient {
                 "mesh-runner is neither beside mesh nor on the PATH",
                 fix: "install all of mesh's programs together")
         }
-        let status = runProgram([program, "--detach"])
+        var start = ProgramStart([program, "--detach"])
+        start.variables = SecretSources.lastingVariables
+        let status = start.run().map(ProgramStart.wait) ?? -1
         guard status >= 0 else {
             throw Complaint("\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
         }

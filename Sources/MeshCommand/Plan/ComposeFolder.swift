@@ -123,14 +123,15 @@ struct ComposeFolder {
             name: options.projectName,
             home: variables["HOME"] ?? "/", tree: ComposeFolder.tree, read: ComposeFolder.text)
         surroundings.missing = missing
+        surroundings.decryption = SOPSFile.decryption(of:)
         return surroundings
     }
 
     private static func tree(_ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
         do {
             // One more byte tells a file that is too long.
-            return try ComposeDocument.read(
-                try FileContent.read(source.path, atMost: Limits.composeFileBytesMaximum + 1), source)
+            let bytes = try FileContent.read(source.path, atMost: Limits.composeFileBytesMaximum + 1)
+            return try ComposeDocument.read(try SOPSFile.plain(bytes, at: source.path), source)
         } catch let note as FileNote {
             throw note
         } catch let complaint as Complaint {
@@ -145,7 +146,8 @@ struct ComposeFolder {
         guard FileStatus(path)?.isFolder == false else { return nil }
         let bytes: [UInt8]
         do throws(Complaint) {
-            bytes = try FileContent.read(path, atMost: Limits.composeFileBytesMaximum + 1)
+            bytes = try SOPSFile.variables(
+                try FileContent.read(path, atMost: Limits.composeFileBytesMaximum + 1), at: path)
         } catch {
             throw FileNote(1, ConfigurationError(error.what, fix: error.fix), file: path)
         }

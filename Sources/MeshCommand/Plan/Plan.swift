@@ -13,6 +13,8 @@ struct Plan: Verb {
             stand the workloads, with whom they may call. Without a file it is the compose file of this folder. Of other \
             files it says what can't be had as written.
 
+            The text hides values that sops has decrypted; --json has them, and all variables. No secret's command runs.
+
             Exit codes: 0 mesh apply can run it; 2 a line is refused, or a file is wrong.
             """)
 
@@ -33,7 +35,7 @@ struct Plan: Verb {
         var text = PlanReport.text(applied)
         guard zones.isEmpty else {
             return Answer(
-                text: text + "\n"
+                text: SecretSources.masked(text) + "\n"
                     + zones.map { Table.visible("\($0.file ?? ""): refused: \($0.error)") + "\n" }.joined(),
                 exitCode: exitCode)
         }
@@ -51,7 +53,7 @@ struct Plan: Verb {
             HostLimits.notes(on: applied.workloads.map(\.configuration))
             + TakeoverReport.notes(on: places, options.place.paths)
         if !limits.isEmpty { text += "\n" + limits.map { Table.visible($0) + "\n" }.joined() }
-        return Answer(text: text, exitCode: exitCode)
+        return Answer(text: SecretSources.masked(text), exitCode: exitCode)
     }
 }
 

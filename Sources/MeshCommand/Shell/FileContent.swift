@@ -40,7 +40,7 @@ enum StandardOutput {
 
 enum StandardError {
     /// A failure to complain is nobody's to hear.
-    static func write(_ text: String) { _ = writeAll(STDERR_FILENO, Array(text.utf8)) }
+    static func write(_ text: String) { _ = writeAll(STDERR_FILENO, Array(SecretSources.masked(text).utf8)) }
 }
 
 /// False with errno where not everything could be written.

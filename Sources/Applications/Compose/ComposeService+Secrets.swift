@@ -1,0 +1,62 @@
+// The source of a secret or config: a file, a file of SOPS, a command, a variable, or a text.
+
+import SidecarProtocol
+
+/// A program that prints a secret. It runs where `mesh apply` is typed.
+package struct SecretCommand: Hashable, Sendable {
+    package let words: [String]
+    /// In which it runs.
+    package let folder: String
+    /// The secret or the file, for messages.
+    package let subject: String
+
+    package init(_ words: [String], in folder: String, for subject: String) {
+        (self.words, self.folder, self.subject) = (words, folder, subject)
+    }
+}
+
+extension ComposeService {
+    /// - Parameter isSecret: a config's file is never decrypted.
+    func source(of entry: ComposeValue.Entry, isSecret: Bool) throws(FileNote)
+        -> ComposeWorkload.KeptFile.Content
+    {
+        let own = entry.value["x-mesh"]
+        if let own,
+            own.entries.isEmpty || own.entries.contains(where: { !["command", "decrypt"].contains($0.key) })
+        {
+            throw own.note(
+                "x-mesh of \(entry.key) takes the keys command and decrypt alone",
+                fix: "write x-mesh: {command: pass show \(entry.key)}")
+        }
+        if let command = own?["command"] {
+            let words = try ComposeService.secretWords(command)
+            return .output(SecretCommand(words, in: command.source.folder, for: entry.key))
+        }
+        guard let file = entry.value["file"] else { return .text(try content(of: entry)) }
+        let path = file.source.whole(try file.string("file"), home: surroundings.home)
+        guard try own?["decrypt"]?.flag("decrypt") ?? isSecret, let command = surroundings.decryption(path)
+        else { return .copy(path) }
+        return .output(command)
+    }
+
+    /// No shell reads them, so that a variable's value is never a command.
+    private static func secretWords(_ value: ComposeValue) throws(FileNote) -> [String] {
+        let words: [String]
+        if let text = value.text {
+            guard let split = CommandWords(text) else {
+                throw value.note("a quote of the command is never closed", fix: "close it")
+            }
+            if let letter = split.firstOperator {
+                throw value.note(
+                    "the command has \(letter), and no shell reads it", fix: "write [sh, -c, \"…\"]")
+            }
+            words = split.words
+        } else {
+            words = try value.strings("command")
+        }
+        guard words.first?.isEmpty == false else {
+            throw value.note("the command is empty", fix: "name a program that prints the secret")
+        }
+        return words
+    }
+}
