@@ -147,6 +147,7 @@ struct HostsRemove: Verb {
         }.joined()
         answer.warning += HostsRemove.notes(
             left, doubtful + (try StandingOrders.strangeKeys(paths, besides: removal.hosts)))
+        answer.warning += ExposedSecrets.note(of: host.name, in: paths)
         let work = LostHome.afterRemoval(of: host.name, paths)
         guard !options.json else {
             answer.warning += notes

@@ -45,12 +45,15 @@ struct ManagerTests {
             let (a, b, c, d) = (hosts[0], hosts[1], hosts[2], hosts[3])
             try await found([a, b, c])
             let first = try await a.ownName()
-            try await a.does(["apply", try a.sleeper("w2", "hosts: [c]")])
+            try await a.does(["apply", try a.sleeper("w2", "hosts: [c]", "environment: [TOKEN=hush]")])
             let web = try await serve(c, "web")
             try await eventually("w2 to be known on b") { try await b.places("w2") == ["c"] }
             await a.stopHard()
 
-            let removed = try await b.does(["hosts", "remove", first])
+            let removal = try await b.mesh("hosts", "remove", first)
+            try #require(removal.isSuccess, "\(removal)")
+            #expect(removal.error.hasSuffix("again:\n  default/w2: TOKEN\n"), "\(removal)")
+            let removed = removal.output
             #expect(removed.contains("its root has ended, and the managers are b, c"), "\(removed)")
             #expect(removed.contains("mesh join --leave"), "\(removed)")
             try await eventually("two managers on c") { try await c.managers() == ["b", "c"] }
