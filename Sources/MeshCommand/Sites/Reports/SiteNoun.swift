@@ -10,7 +10,8 @@ struct SiteNoun: ParsableCommand {
 struct SiteList: Verb {
     static let configuration = CommandConfiguration(
         commandName: "list",
-        abstract: "List the sites, with their workloads and the ends of their certificates.")
+        abstract: "List the sites, with their workloads and the ends of their certificates.",
+        discussion: "Exit codes: 0 listed; 1 the runner doesn't answer.")
 
     @OptionGroup var options: ReportOptions
 
@@ -91,15 +92,16 @@ struct SiteAuthority: Verb {
     static let configuration = CommandConfiguration(
         commandName: "authority",
         abstract:
-            "Print the certificate of the domain's own authority, which browsers have to trust for private names."
-    )
+            "Print the certificate of the domain's own authority, which browsers have to trust for private names.",
+        discussion: "Exit codes: 0 printed; 1 there is none, or this host can't replace it.")
 
     @Flag(help: "Make a new authority first, as after the loss of a host that knew its key.") var replace =
         false
 
-    @OptionGroup var place: PlaceOptions
+    @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
+        let place = options.place
         let store = try SiteStore(place.paths)
         guard let root = store[.authority] else {
             throw Complaint(
@@ -109,6 +111,8 @@ struct SiteAuthority: Verb {
             guard !root.key.isEmpty else { throw SiteRenewal.withoutKeys }
             try store.add([try OwnAuthority.root(replacing: root, place.paths)])
         }
-        return Answer(text: (store[.authority] ?? root).certificate)
+        let certificate = (store[.authority] ?? root).certificate
+        return Answer(
+            text: options.json ? "\(JSON.object(["certificate": .text(certificate)]))\n" : certificate)
     }
 }
