@@ -51,12 +51,15 @@ struct LaunchPlan {
 
     /// What a sidecar is told first.
     ///
-    /// - Parameter current: the configuration in force, where it isn't the one of the launch any more.
+    /// - Parameters:
+    ///   - current: the configuration in force, where it isn't the one of the launch any more.
+    ///   - other: the id of a gateway that has started beside its predecessor.
     func sidecarStart(
-        incarnation: UInt64, digest: GrantedExecutable?, current: [UInt8]? = nil
+        incarnation: UInt64, digest: GrantedExecutable?, current: [UInt8]? = nil, as other: InstanceID? = nil
     ) -> SidecarStart {
         SidecarStart(
-            configuration: current ?? configuration.encoded(), instance: instance, incarnation: incarnation,
+            configuration: current ?? configuration.encoded(), instance: other ?? instance,
+            incarnation: incarnation,
             runtimeFolder: paths.runtime, stateFolder: paths.state, configFolder: paths.config,
             executableDigest: digest?.digest, interpreter: digest?.interpreter,
             configurationPath: configurationFile, joins: joins,

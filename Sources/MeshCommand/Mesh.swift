@@ -21,6 +21,7 @@ package enum MeshProcess {
             DeviceCatalog.run(Array(CommandLine.arguments.dropFirst(2)))
         }
         TreeLinks.runIfNamed(Array(CommandLine.arguments.dropFirst()))
+        HostUpgrade.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         VolumeProcesses.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         do {
             if let complaint = WrongVerb.complaint(CommandLine.arguments.dropFirst()) { throw complaint }
@@ -59,7 +60,7 @@ struct Mesh: ParsableCommand {
             Whois.self, Why.self, Explain.self, Ping.self, Forward.self, Top.self, DrillNoun.self,
             BundleVerb.self, Metrics.self, Check.self, Reload.self, Shutdown.self, PolicyNoun.self, Lock.self,
             Unlock.self, Split.self, IdentityNoun.self, StateNoun.self, NodeNoun.self, Invite.self, Join.self,
-            HostsNoun.self, Cordon.self, Uncordon.self, Drain.self, Label.self, Trust.self,
+            HostsNoun.self, Cordon.self, Uncordon.self, Drain.self, Label.self, Upgrade.self, Trust.self,
             Config.self,
             Completion.self, Version.self,
         ])

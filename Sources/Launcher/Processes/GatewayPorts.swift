@@ -15,6 +15,7 @@ struct GatewayPorts {
     /// Of the last attempts, for the runner; nil unless it is a host's gateway.
     private let file: String?
     private var tried: [GatewayPort] = []
+    private var lines: [Publication] = []
 
     init(_ plan: LaunchPlan) {
         let lines = plan.configuration.isGateway ? plan.configuration.publish : []
@@ -40,13 +41,17 @@ struct GatewayPorts {
     }
 
     /// Closes the sockets of all other lines.
-    mutating func keep(_ lines: [Publication]) {
+    ///
+    /// - Returns: whether a line has changed or gone.
+    mutating func keep(_ lines: [Publication]) -> Bool {
+        defer { self.lines = lines }
         note(tried.filter { lines.contains(where: $0.line.hasSocket) })
         sockets.removeAll { socket in
             guard !lines.contains(where: socket.line.hasSocket) else { return false }
             close(socket.descriptor)
             return true
         }
+        return !self.lines.allSatisfy(lines.contains)
     }
 
     private mutating func note(_ ports: [GatewayPort]) {

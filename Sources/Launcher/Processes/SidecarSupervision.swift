@@ -10,9 +10,13 @@
 //
 //   The next one may be of another release. It says first what it speaks; one that doesn't is an early one, for which
 //   everything is as it was then.
+//
+//   A gateway that hands over lives on beside the next one, until its last client has gone. Callees keep one session for
+//   each instance id, so the next one gets another id. The id's first half, which names the folder, stays.
 
 import CLinuxShims
 import Glibc
+import Primitives
 import SidecarProtocol
 
 struct SidecarSupervision {
@@ -50,6 +54,10 @@ struct SidecarSupervision {
     private var stacks: [pid_t] = []
     /// So those that run scripts.
     private var scripts: [pid_t] = []
+    /// Gateways that have handed over, with the launcher's ends of their sockets.
+    private var predecessors: [pid_t: Int32] = [:]
+    /// Nil while the sidecar has the launch's own id.
+    private var instance: InstanceID?
 
     /// - Parameters:
     ///   - log: where sidecars write; nil for the launcher's own streams.
@@ -117,9 +125,27 @@ struct SidecarSupervision {
         control = -1
     }
 
+    mutating func handsOver(at now: UInt64) {
+        guard plan.configuration.isGateway, isReady, control >= 0 else { return }
+        predecessors[processID] = control
+        control = -1
+        var bytes = plan.instance.bytes
+        for index in 0..<8 { bytes[8 + index] ^= UInt8(truncatingIfNeeded: incarnation >> (8 * index)) }
+        instance = InstanceID(bytes)
+        ended(at: now, inOrder: true)
+    }
+
+    func endPredecessors() {
+        for control in predecessors.values {
+            Packet.send(LauncherMessage.finish(waitStatus: 0).encoded(), to: control)
+        }
+    }
+
     /// The process is gone.
-    mutating func ended(at now: UInt64) {
-        if isReady, now &- readySince >= SidecarSupervision.settled {
+    ///
+    /// - Parameter inOrder: it has made way for the next one, which is no sign of a failure.
+    mutating func ended(at now: UInt64, inOrder: Bool) {
+        if isReady, inOrder || now &- readySince >= SidecarSupervision.settled {
             pause = SidecarSupervision.pauseMinimum
         }
         if control >= 0 { close(control) }
@@ -239,6 +265,8 @@ struct SidecarSupervision {
             stacks.remove(at: index)
         } else if let index = scripts.firstIndex(of: process) {
             scripts.remove(at: index)
+        } else if let control = predecessors.removeValue(forKey: process) {
+            close(control)
         } else {
             return false
         }
@@ -259,10 +287,15 @@ struct SidecarSupervision {
         return true
     }
 
-    func finish(_ waitStatus: Int32) { send(.finish(waitStatus: waitStatus)) }
+    func finish(_ waitStatus: Int32) {
+        send(.finish(waitStatus: waitStatus))
+        endPredecessors()
+    }
 
     private func begin() {
-        send(.start(plan.sidecarStart(incarnation: incarnation, digest: digest, current: reloaded)))
+        send(
+            .start(
+                plan.sidecarStart(incarnation: incarnation, digest: digest, current: reloaded, as: instance)))
         guard !plan.configuration.isGateway else { return }
         for socket in plan.published { send(.published, [socket]) }
     }

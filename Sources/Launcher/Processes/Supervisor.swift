@@ -260,7 +260,9 @@ final class Supervisor {
         case .verdict(let packet, let passes): sidecar.judge(packet, passes: passes)
         case .left: left()
         case .openPort(let line): if plan.configuration.isGateway { ports.open(line, for: sidecar) }
-        case .keepPorts(let lines): ports.keep(lines)
+        // A predecessor takes no new config, and mustn't serve clients that this one shuts out.
+        case .keepPorts(let lines): if ports.keep(lines) { sidecar.endPredecessors() }
+        case .handsOver: if isRunning { sidecar.handsOver(at: Clock.nanoseconds()) }
         case .clientRefused: ports.tellForward()
         case .unknown, nil: return
         }
@@ -438,7 +440,7 @@ final class Supervisor {
     }
 
     private func sidecarEnded(_ status: Int32) {
-        sidecar.ended(at: Clock.nanoseconds())
+        sidecar.ended(at: Clock.nanoseconds(), inOrder: status == 0)
         guard !isRunning else { return }
         fail(
             "mesh-sidecar ended with \(WaitStatus(raw: status).text) before it was ready",

@@ -36,7 +36,7 @@ struct ForwardLaunch {
         throws(Complaint)
     {
         self.lines = lines
-        let words = ["\(ForwardLaunch.folder)/mesh-launch"] + options
+        let words = ["\(ProgramSearch.ownFolder)/mesh-launch"] + options
         var ends: [Int32] = [-1, -1]
         var pipe: [Int32] = [-1, -1]
         let type = Int32(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue)
@@ -53,14 +53,6 @@ struct ForwardLaunch {
         (channel, complaints) = (ends[0], pipe[0])
         _ = fcntl(channel, F_SETFL, O_NONBLOCK)
         process = try ForwardLaunch.spawn(words, input: ends[1], output: pipe[1], paths)
-    }
-
-    /// Where mesh's programs lie: beside this one.
-    private static var folder: String {
-        let path = realpath("/proc/self/exe", nil)
-        defer { free(path) }
-        let own = path.map { String(cString: $0) } ?? ""
-        return own.lastIndex(of: "/").map { String(own[..<$0]) } ?? "/usr/local/bin"
     }
 
     private static func spawn(

@@ -222,7 +222,7 @@ struct HostCall {
         }
     }
 
-    private static func hash(of file: Int32) -> String {
+    static func hash(of file: Int32) -> String {
         var hash = SHA256.Incremental()
         var buffer = [UInt8](repeating: 0, count: 1 << 18)
         var offset: off_t = 0

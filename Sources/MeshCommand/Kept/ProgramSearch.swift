@@ -3,13 +3,21 @@
 import Glibc
 
 enum ProgramSearch {
+    /// Of this executable, also once another has taken its place.
+    static var ownFolder: String { folder(ofLink: "/proc/self/exe") ?? "/usr/local/bin" }
+
+    /// The folder of the file to which a link leads.
+    static func folder(ofLink link: String) -> String? {
+        var buffer = [UInt8](repeating: 0, count: Int(PATH_MAX))
+        let count = readlink(link, &buffer, buffer.count)
+        let path = String(decoding: buffer[..<max(0, count)], as: UTF8.self)
+        return path.lastIndex(of: "/").map { String(path[..<$0]) }
+    }
+
     /// One of mesh's own programs: beside this one, else on the PATH.
     static func own(_ name: String) -> String? {
-        var buffer = [UInt8](repeating: 0, count: Int(PATH_MAX))
-        let count = readlink("/proc/self/exe", &buffer, buffer.count)
-        let path = String(decoding: buffer[..<max(0, count)], as: UTF8.self)
-        let near = path[..<(path.lastIndex(of: "/") ?? path.startIndex)] + "/" + name
-        if isProgram(String(near)) { return String(near) }
+        let near = ownFolder + "/" + name
+        if isProgram(near) { return near }
         return find(name, folder: "/", searchPath: getenv("PATH").map { String(cString: $0) } ?? "")
     }
 

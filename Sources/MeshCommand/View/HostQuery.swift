@@ -8,6 +8,8 @@ struct HostQuery: Equatable {
         case logs, watch, top
         // A program, with its streams.
         case exec, run
+        // An `UpgradeRequest`.
+        case upgrade
     }
 
     let kind: Kind

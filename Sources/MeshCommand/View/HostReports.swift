@@ -28,7 +28,7 @@ struct HostReports {
             return .object([
                 "ends": .list(Explain.told(by: found)), "ended": .list(lastRights(of: names.first ?? "")),
             ])
-        case .logs, .watch, .top, .exec, .run: throw VolumeMessage.unexpected
+        case .logs, .watch, .top, .exec, .run, .upgrade: throw VolumeMessage.unexpected
         }
     }
 

@@ -33,6 +33,7 @@ final class QueryServer {
                 try pause(milliseconds: min(max(interval, 200), 3_600_000))
             }
         case .exec, .run: try ProgramServer(query, self).run()
+        case .upgrade: try upgrade(query)
         }
         try link.send(.done)
     }

@@ -35,6 +35,8 @@ package protocol SharedState: ~Copyable, SendableMetatype {
 
     // MARK: Replicas
 
+    /// In a strong state: `leader`, `follower` or `learner` once it has caught up, else `waiting`.
+    var role: String? { get }
     mutating func replicaUp(_ peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
     mutating func replicaDown(_ peer: InstanceID, at now: Now, effects: inout [StateReplica.Effect])
     mutating func received(
@@ -44,6 +46,7 @@ package protocol SharedState: ~Copyable, SendableMetatype {
 }
 
 extension StateReplica: SharedState {
+    package var role: String? { nil }
     package mutating func hear(_ text: ByteString, on channel: ByteString) {
         if isServing { server.publish(text, to: channel) }
     }
@@ -57,6 +60,11 @@ extension StateReplica: SharedState {
 }
 
 extension StrongReplica: SharedState {
+    package var role: String? {
+        guard isServing, let core, core.leader != nil else { return "waiting" }
+        if core.isLeading { return "leader" }
+        return position < core.commit ? "waiting" : core.members.holdsVoter(core.id) ? "follower" : "learner"
+    }
     package mutating func leavePulses(with give: @escaping (GroupPulse?) -> Void) { pulseGiven = give }
     /// A leader can go on without its own disk, once others have what it sent.
     package var syncPatience: MonotonicTime.Span {

@@ -12,6 +12,8 @@ extension Driver {
         switch (request.method, request.path) {
         case (.post, "/ping"): ping(request.body, answer)
         case (.post, "/drill"): startDrill(request.body, answer)
+        case (.get, "/replace"): describeReplacement(answer)
+        case (.post, "/replace"): answer(replace(request.body))
         default: answer(respond(to: request))
         }
     }
@@ -43,7 +45,8 @@ extension Driver {
             return .text(
                 404,
                 "\(request.path) isn't here; there are GET /live /ready /metrics /flows /config /status "
-                    + "/identity /certificates and POST /reload /renew /shutdown /ping /drill /readiness")
+                    + "/identity /certificates and POST /reload /renew /shutdown /ping /drill /readiness /replace"
+            )
         }
     }
 

@@ -59,6 +59,8 @@ final class Door: @unchecked Sendable {
     var rules = DoorRules()
     private var seenEpoch: UInt64 = 0
     var listeners: [Socket] = []
+    /// The listeners are the next sidecar's.
+    private var hasStopped = false
     let standIns: SharedStandIns
     var reports: [DoorReport] = []
     var arrivals: [DoorArrival] = []
@@ -125,6 +127,17 @@ final class Door: @unchecked Sendable {
                 listeners[index].descriptor = -1
             }
             for socket in unused { close(socket) }
+        }
+    }
+
+    /// New clients wait in the kernel's queues; those that are in stay.
+    func stopAccepting() {
+        post { [self] in
+            hasStopped = true
+            for index in listeners.indices where listeners[index].isOpen {
+                (listeners[index].isOpen, listeners[index].isFull) = (false, false)
+                _ = mesh_epoll_want(epoll, listeners[index].descriptor, 0, 1)
+            }
         }
     }
 
@@ -254,7 +267,7 @@ final class Door: @unchecked Sendable {
     /// Nobody else takes connections of a port that is published no more, so they are refused by the kernel.
     func listen(_ index: Int, _ isWanted: Bool) {
         let socket = listeners[index]
-        guard socket.isOpen != isWanted else { return }
+        guard socket.isOpen != isWanted, !hasStopped else { return }
         listeners[index].isOpen = isWanted
         listeners[index].isFull = false
         if socket.isStream, isWanted { Glibc.listen(socket.descriptor, 4_096) }

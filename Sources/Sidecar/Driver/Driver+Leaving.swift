@@ -1,4 +1,4 @@
-// The program is about to get its stop signal: the callers hear of it first.
+// The program is about to get its stop signal, or another sidecar: the callers hear of it first.
 //
 // A PING follows the VERDICTS on each session, and every OPEN that was under way arrives before its PONG. A peer's session may
 // answer before its core has read the VERDICTS of the same packet, so a second PING follows the first.
@@ -10,11 +10,11 @@ import Transport
 
 extension Driver {
     /// The launcher waits for `left` no longer than `Limits.leavingSpan`.
-    func leave() {
+    func leave(then done: @escaping () -> Void) {
         feed(.leaving)
         let deadline = Now.current().monotonic + Limits.leavingSpan
         ping(core.callerLinks) { [self] in
-            ping(core.callerLinks) { [self] in awaitYoungFlows(until: deadline) }
+            ping(core.callerLinks) { [self] in awaitYoungFlows(until: deadline, done) }
         }
     }
 
@@ -34,10 +34,11 @@ extension Driver {
     }
 
     /// Many programs end at once at their signal, with the requests that they have just been given.
-    private func awaitYoungFlows(until deadline: MonotonicTime) {
+    private func awaitYoungFlows(until deadline: MonotonicTime, _ done: @escaping () -> Void) {
         let now = Now.current().monotonic
-        guard now < deadline, core.hasYoungFlow(at: now) else { return tellLauncher(.left) }
-        let bound = NIOLoopBound(self, eventLoop: loop)
-        loop.scheduleTask(in: .milliseconds(5)) { bound.value.awaitYoungFlows(until: deadline) }
+        guard now < deadline, core.hasYoungFlow(at: now) else { return done() }
+        loop.assumeIsolated().scheduleTask(in: .milliseconds(5)) { [self] in
+            awaitYoungFlows(until: deadline, done)
+        }
     }
 }

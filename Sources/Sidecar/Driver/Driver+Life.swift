@@ -65,10 +65,11 @@ extension Driver {
         case .message(.network(let network), let tap): open(network, tap: tap)
         case .message(.published, let socket): published(socket)
         case .message(.speaks(let version), _):
+            launcherSpeech = version
             if version >= LaunchSpeech.keeping { meshListeners.beginKeeping() }
         case .message(.kept(let name), let socket): meshListeners.take(name, socket)
         case .message(.dials, _): holdsDials = true
-        case .message(.leave, _): leave()
+        case .message(.leave, _): leave { [self] in tellLauncher(.left) }
         case .message(.port(let line, let failure), let socket): portCame(line, socket, failure: failure)
         case .message(.packets, _), .message(.unknown, _): break
         case .message(.workload(let process), _):
@@ -169,6 +170,14 @@ extension Driver {
         let start = NIODeadline.now()
         leaveState()
         drain(until: start + .seconds(1), leadingUntil: start + .milliseconds(300))
+    }
+
+    /// The same without a wait, for a sidecar whose program runs on.
+    func stopAtOnce() {
+        isSettling = true
+        stage = .stopping
+        peerListener?.close()
+        drain(until: .now(), leadingUntil: .now())
     }
 
     /// The workload's last bytes may still be on their way: a program may write and exit at once. Its

@@ -166,6 +166,10 @@ final class Driver {
     var startPatience = NIODeadline.distantFuture
     var portsSeenUp: Set<ServicePort> = []
     var isOrphan = false
+    /// `LaunchSpeech`; 0 for a launcher that hasn't said it.
+    var launcherSpeech: UInt64 = 0
+    /// It makes way for the next sidecar.
+    var isReplaced = false
     var isTrimScheduled = false
     lazy var idleMemory = IdleMemory(eventLoop: loop)
     var metrics = FlowMetrics()

@@ -41,6 +41,9 @@ final class Listeners {
         if let listener = open.removeValue(forKey: endpoint) { end(listener) }
     }
 
+    /// New connections wait in the kernel's queues.
+    func stopAccepting() { for listener in open.values { listener.end() } }
+
     private func end(_ listener: Listener) {
         listener.end()
         sockets.close(listener.endpoint)

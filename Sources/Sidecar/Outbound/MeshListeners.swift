@@ -11,6 +11,7 @@ final class MeshListeners {
     private let loop: any EventLoop
     private let tell: (SidecarMessage, [Int32]) -> Void
     private var isKeeping = false
+    private var isLeftOpen = false
     private var open: [String: Int32] = [:]
     /// An earlier sidecar's, that haven't been asked for.
     private var left: [String: Int32] = [:]
@@ -53,6 +54,7 @@ final class MeshListeners {
     }
 
     private func end(_ name: String, _ socket: Int32) {
+        guard !isLeftOpen else { return }
         shutdown(socket, Int32(SHUT_RDWR))
         Glibc.close(socket)
         if isKeeping { tell(.release(name), []) }
@@ -66,6 +68,9 @@ final class MeshListeners {
         isKeeping = true
         for (name, socket) in open { tell(.keep(name), [socket]) }
     }
+
+    /// From now on no socket is closed: the next sidecar gets them, with the connections that wait there.
+    func leaveOpen() { isLeftOpen = true }
 
     /// What the last sidecar had under this name.
     func take(_ name: String, _ socket: Int32?) {

@@ -15,6 +15,7 @@ protocol StateKeeping: StateLoopOwner {
     func replicaDown(_ peer: InstanceID)
     func received(_ message: [UInt8], from peer: InstanceID)
     func hear(_ messages: [ChannelOutbox.Message])
+    var role: String? { get }
     func leave()
     func close(_ done: @escaping () -> Void)
 }
@@ -146,6 +147,8 @@ final class StateKeeper<Replica: SharedState & ~Copyable>: StateKeeping, @unchec
     func nextDeadline() -> MonotonicTime? { replica.nextDeadline(at: Now.current()) }
 
     // MARK: Replicas
+
+    var role: String? { replica.role }
 
     func replicaUp(_ peer: InstanceID) {
         replica.replicaUp(peer, at: Now.current(), effects: &effects)

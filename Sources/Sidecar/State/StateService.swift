@@ -132,6 +132,15 @@ final class StateService {
         }
     }
 
+    /// Calls `answer` on the event loop with `SharedState.role`.
+    func role(_ answer: @escaping (String?) -> Void) {
+        let answer = NIOLoopBound(answer, eventLoop: eventLoop)
+        post { [eventLoop] keeper in
+            let role = keeper.role
+            eventLoop.execute { answer.value(role) }
+        }
+    }
+
     // MARK: The end
 
     /// The process is to end soon.

@@ -16,7 +16,9 @@ package enum LaunchSpeech {
     package static let leaving: UInt64 = 2
     /// `LauncherMessage.packets`, with what the sidecar says to it.
     package static let judging: UInt64 = 3
-    package static let own = judging
+    /// `SidecarMessage.handsOver`.
+    package static let handingOver: UInt64 = 4
+    package static let own = handingOver
 
     /// The value of a queued SIGTERM by which a runner asks a launcher to tell the callers first.
     package static let leaveValue = 0x6C65_6176
@@ -90,6 +92,8 @@ package enum SidecarMessage: Hashable, Sendable {
     case keepPorts([Publication])
     /// A client of `mesh forward` wasn't served.
     case clientRefused
+    /// A gateway accepts no more clients, and ends with its last one. The next one is to start beside it.
+    case handsOver
     /// Something that a newer sidecar says.
     case unknown
 }
@@ -281,6 +285,7 @@ extension SidecarMessage {
             case .openPort(let line): [.unsigned(71), line.item]
             case .keepPorts(let lines): [.unsigned(72)] + lines.map(\.item)
             case .clientRefused: [.unsigned(73)]
+            case .handsOver: [.unsigned(130)]
             case .unknown: [.unsigned(0)]
             }
         return CBOR.array(parts).encoded()
@@ -312,6 +317,7 @@ extension SidecarMessage {
         case 72:
             self = .keepPorts(try parts.dropFirst().map { (item) throws(CBORError) in try Publication(item) })
         case 73: self = .clientRefused
+        case 130: self = .handsOver
         default: self = .unknown
         }
     }

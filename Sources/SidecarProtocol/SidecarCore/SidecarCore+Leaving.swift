@@ -24,10 +24,18 @@ extension SidecarCore {
     /// Whether a connection came so recently that the program may not have accepted or answered it yet.
     package func hasYoungFlow(at now: MonotonicTime) -> Bool {
         flows.values.contains {
-            $0.direction == .inbound && $0.port.protocol == .tcp && $0.port != .channels
-                && now - $0.since < Limits.youngFlowSpan
+            SidecarCore.isCallerConnection($0) && now - $0.since < Limits.youngFlowSpan
         }
     }
+
+    package var hasCallerConnection: Bool { flows.values.contains(where: SidecarCore.isCallerConnection) }
+
+    private static func isCallerConnection(_ flow: Flow) -> Bool {
+        flow.direction == .inbound && flow.port.protocol == .tcp && flow.port != .channels
+    }
+
+    /// Whether its readiness check keeps callers away.
+    package var isUnready: Bool { isWithheld }
 
     // MARK: As caller
 

@@ -176,7 +176,9 @@ import Testing
         for message in [LauncherMessage.leave, .port(line, failure: 98)] {
             #expect(try LauncherMessage(canonical: message.encoded()) == message)
         }
-        for message in [SidecarMessage.left, .openPort(line), .keepPorts([line, line]), .clientRefused] {
+        for message in [
+            SidecarMessage.left, .openPort(line), .keepPorts([line, line]), .clientRefused, .handsOver,
+        ] {
             #expect(try SidecarMessage(canonical: message.encoded()) == message)
         }
         let later = CBOR.array([.unsigned(99), .null]).encoded()

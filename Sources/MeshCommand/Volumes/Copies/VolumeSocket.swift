@@ -11,7 +11,7 @@ final class VolumeSocket {
     static let verb = "host-socket"
     private static let port: UInt16 = 5_001
     private static let prefix = "agent-"
-    private static let caller = "mesh/host-call"
+    static let caller = "mesh/host-call"
 
     let launch: ForwardLaunch
     /// The listener; -1 for a caller.

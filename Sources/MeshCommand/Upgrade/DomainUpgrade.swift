@@ -1,0 +1,172 @@
+// Leads the hosts through an upgrade, one at a time. This host goes first, so that a bad release reaches no other.
+
+import Glibc
+import Placement
+import SidecarProtocol
+
+final class DomainUpgrade {
+    /// A host may be silent for so long while its node and its runner start anew.
+    private static let silenceMilliseconds = 120_000
+
+    private let request: UpgradeRequest
+    private let source: ReleaseSource
+    private let paths: MeshPaths
+    private let own: String
+    private var hosts: [String] = []
+    /// Made before this host's executables change, and used to the end.
+    private var socket: VolumeSocket?
+    /// The hosts that have something to do, with the files that they need.
+    private var due: [(host: String, files: [ReleaseFile])] = []
+    /// About hosts that are left out.
+    private(set) var notes: [String] = []
+    private var staying = 0
+    private var plans: [JSON] = []
+    private var done: [String] = []
+    /// Prints nothing on its way.
+    var isQuiet = false
+
+    var json: JSON {
+        .object([
+            "plans": .list(plans), "upgraded": .list(done.sorted().map(JSON.text)),
+            "left_out": .list(notes.map(JSON.text)),
+        ])
+    }
+
+    var isWhole: Bool { notes.isEmpty && staying == 0 }
+
+    init(_ request: UpgradeRequest, from source: ReleaseSource, _ options: ViewOptions, _ paths: MeshPaths)
+        throws
+    {
+        (self.request, self.source, self.paths) = (request, source, paths)
+        own = ImageHost.ownName(paths) ?? ownHostName()
+        let members = options.local ? [] : ((try? HostsList.hosts(paths)) ?? []).filter { !$0.isOwn }
+        // A runner may just have started anew.
+        _ = waitUntil(seconds: 10) {
+            let heard = ((try? DomainHosts.running(paths)?.all()) ?? []).filter(\.isAlive).map(\.sheet.host)
+            return members.allSatisfy { !$0.isHere || heard.contains($0.name) }
+        }
+        let view = try DomainView(knowing: options, paths)
+        if view.includesOwn { hosts = [own] }
+        for host in members.map(\.name).sorted() where options.host.map({ $0.lowercased() == host }) ?? true {
+            let known = view.known.first { $0.sheet.host == host }
+            if known?.isAlive == false {
+                notes.append("\(host) is left out, since its runner isn't heard; repeat this once it is back")
+            } else if known?.sheet.details.instances == nil {
+                notes.append(
+                    "\(host) is left out, since it can't be asked; install the new release there, and type"
+                        + " mesh upgrade --local")
+            } else {
+                hosts.append(host)
+            }
+        }
+        let others = hosts.filter { $0 != own }
+        guard !others.isEmpty else { return }
+        guard view.domain?.key?.certificate.contents.names.contains(.everything) == true else {
+            throw Complaint(
+                "this host has no operator's key for */*, which other hosts ask for",
+                fix: "type this on a manager (mesh hosts), or upgrade this host alone with --local")
+        }
+        socket = try VolumeSocket(calling: others, paths)
+    }
+
+    /// Prints them. An obstacle on any host stops the upgrade before anything has changed.
+    func makePlans() throws {
+        for host in hosts {
+            var plan = JSON.null
+            try Complaint.at(host) { try ask(host, request) { plan = $0 } }
+            try print(host + ":")
+            for line in plan["lines"].list { try print("  " + (line.text ?? "")) }
+            plans.append(plan.from(host))
+            staying += plan["stays"].integer ?? 0
+            guard plan["current"].bool != true else { continue }
+            due.append((host, plan["files"].list.compactMap { $0.text.flatMap(ReleaseFile.init) }))
+        }
+    }
+
+    func carryOut() throws {
+        guard !due.isEmpty else { return }
+        try print("")
+        var leading: [String] = []
+        do {
+            for (host, files) in due {
+                if try upgrade(host, files: files, takesLeaders: host == due.last?.host) > 0 {
+                    leading.append(host)
+                }
+                done.append(host)
+            }
+            for host in leading {
+                done.removeAll { $0 == host }
+                _ = try upgrade(host, files: [], takesLeaders: true)
+                done.append(host)
+            }
+        } catch {
+            guard !done.isEmpty else { throw error }
+            let complaint = Complaint(error)
+            throw Complaint(
+                complaint.what,
+                fix: "\(complaint.fix). The new release stays on \(done.joined(separator: ", ")): repeat this"
+                    + " command to go on, or name the former release to go back")
+        }
+        try print("upgraded: \(done.sorted().joined(separator: ", "))")
+    }
+
+    /// - Returns: how many leaders it has left.
+    private func upgrade(_ host: String, files: [ReleaseFile], takesLeaders: Bool) throws -> Int {
+        var request = request
+        (request.id, request.files, request.takesLeaders) = (
+            "\(KeyFiles.exactNow())-\(getpid())", files, takesLeaders
+        )
+        return try Complaint.at(host) {
+            if !files.isEmpty { try ask(host, request.asking(.receive)) { _ in } }
+            try ask(host, request.asking(.start)) { _ in }
+            let end = try follow(host, request.asking(.follow))
+            if let what = end["what"].text { throw Complaint(what, fix: end["fix"].text ?? "") }
+            return end["leaders"].integer ?? 0
+        }
+    }
+
+    /// - Returns: its last report.
+    private func follow(_ host: String, _ first: UpgradeRequest) throws -> JSON {
+        var (request, heardAt) = (first, monotonicMilliseconds())
+        var end: JSON?
+        while true {
+            try? ask(host, request) { report in
+                heardAt = monotonicMilliseconds()
+                guard report != .null else { return }
+                request.skip += 1
+                if let line = report["line"].text { try? print("\(host): \(line)") }
+                if report["end"].bool == true { end = report }
+            }
+            if let end { return end }
+            guard monotonicMilliseconds() - heardAt < DomainUpgrade.silenceMilliseconds else {
+                throw Complaint("it has stopped answering", fix: "type mesh upgrade --local --plan there")
+            }
+            usleep(200_000)
+        }
+    }
+
+    private func ask(_ host: String, _ request: UpgradeRequest, take: (JSON) throws -> Void) throws {
+        let pieces = source.pieces(of: request.files)
+        guard host != own, let socket else {
+            return try UpgradeService(paths: paths).answer(request, pieces: pieces, send: take)
+        }
+        _ = socket.launch.news()
+        let link = try VolumeLink(try socket.dial(host, milliseconds: 60_000, insists: true), to: host, paths)
+        // Heartbeats pause while a runner starts anew.
+        link.stopWatchingPeer()
+        try link.send(.query(HostQuery(kind: .upgrade, details: request.json).encoded))
+        var unsent = request.step == .receive ? request.files.count : 0
+        while unsent > 0 {
+            let piece = try pieces()
+            try link.send(.bytes(piece))
+            if piece.isEmpty { unsent -= 1 }
+        }
+        while case .bytes(let bytes) = try link.answer(within: request.step == .follow ? 20 : 120) {
+            try take(JSON(parsing: bytes) ?? .null)
+        }
+    }
+
+    private func print(_ line: String) throws {
+        if !isQuiet { try StandardOutput.write(Array((Table.visible(line) + "\n").utf8)) }
+    }
+}

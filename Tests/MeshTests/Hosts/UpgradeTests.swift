@@ -1,0 +1,220 @@
+// `mesh upgrade`: new executables under programs that run on.
+
+import Foundation
+import Glibc
+import Testing
+
+@Suite(.timeLimit(.minutes(10)))
+struct UpgradeTests {
+    /// Ten upgrades under the full load, in place of one under a light one.
+    private static let isLong = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] != nil
+    /// A busy machine starts sidecars slowly.
+    private static let patient = ["--ready-within", "60", "--wait", "1"]
+
+    /// Another build: the same executables, some with further bytes at their ends.
+    private func build(_ name: String, changing names: [String], in mesh: Mesh) async throws -> String {
+        let folder = mesh.work + "/" + name
+        let script = """
+            from=$1 to=$2; shift 2; mkdir -p "$to" && ln -s "$from"/mesh* "$to" || exit 1
+            for name; do rm "$to/$name" && cp "$from/$name" "$to" && echo "$to" >>"$to/$name" || exit 1; done
+            """
+        let words = ["sh", "-c", script, "sh", try Executables.folder.get(), folder] + names
+        let made = try await mesh.start(words, as: "build").outcome()
+        try #require(made.isSuccess, "\(made)")
+        return folder
+    }
+
+    private func upgrade(_ mesh: Mesh, _ words: [String]) async throws -> Outcome {
+        try await mesh.start(["mesh", "upgrade"] + words, as: "upgrade").outcome(within: .seconds(300))
+    }
+
+    private func echo(in mesh: Mesh) async throws -> Running {
+        let web = try mesh.launch(
+            "web", serves: ["7000"], accepts: ["client"],
+            command: try mesh.python("load.py", UpgradeLoad.source, "serve"))
+        try await web.listens(on: 7000)
+        return web
+    }
+
+    private func answers(_ mesh: Mesh) async throws -> Bool {
+        let command = try mesh.python("once.py", UpgradeLoad.source, "once")
+        return try await mesh.run("client", calls: ["web"], command: command).isSuccess
+    }
+
+    @Test(
+        "a plan counts connections and changes nothing, and an upgrade resets them once",
+        arguments: Setting.pairs)
+    func alone(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            let web = try await echo(in: mesh)
+            let client = try mesh.launch(
+                "client", calls: ["web"],
+                command: try mesh.python("hold.py", UpgradeLoad.source, "hold", "web", "7000"))
+            try await client.says("connected 1")
+            let before = try await web.status()
+            let next = try await build("next", changing: ["mesh-sidecar", "mesh-node"], in: mesh)
+
+            let plan = try await upgrade(mesh, [next, "--plan"])
+            #expect(plan.isSuccess && plan.output.contains("installs mesh-sidecar, mesh-node in"), "\(plan)")
+            #expect(plan.output.components(separatedBy: "resets 1 open connection\n").count == 3, "\(plan)")
+            #expect(try await web.status()["sidecar_pid"].number == before["sidecar_pid"].number)
+            let wrong = try await upgrade(mesh, [mesh.work])
+            #expect(wrong.ending == .exited(1) && wrong.error.contains("holds no release"), "\(wrong)")
+
+            let done = try await upgrade(mesh, [next] + Self.patient)
+            #expect(done.isSuccess && done.output.contains("mesh-node has started anew"), "\(done)")
+            let after = try await web.status()
+            #expect(after["workload_pid"].number == before["workload_pid"].number)
+            #expect(after["instance"].text == before["instance"].text && after["incarnation"].number == 2)
+            #expect(UpgradeLoad.runs(after["sidecar_pid"].number, next + "/mesh-sidecar"))
+            try await client.says("connected 2")
+            #expect(!client.output.contains("refused"), "\(client.output)")
+            let again = try await upgrade(mesh, ["--json"])
+            #expect(try JSON(parsing: again.output)["plans"].list.map { $0["current"].isTrue } == [true])
+            for running in [client, web] { _ = try await running.end() }
+        }
+    }
+
+    @Test("a release that starts nothing, and a sidecar that hangs, lead back", arguments: Setting.one)
+    func back(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            let web = try await echo(in: mesh)
+            let before = try await web.status()
+            let good = try Executables.folder.get() + "/mesh-sidecar"
+            let next = try await build("next", changing: [], in: mesh)
+            func upgrade(by script: String) async throws -> Outcome {
+                unlink(next + "/mesh-sidecar")
+                try mesh.write("#!/bin/sh\n\(script)\n", to: next + "/mesh-sidecar", mode: 0o755)
+                let outcome = try await self.upgrade(mesh, [next, "--ready-within", "1"])
+                #expect(
+                    outcome.ending == .exited(1) && outcome.error.contains("former executables run again"),
+                    "\(outcome)")
+                #expect(FileManager.default.contentsEqual(atPath: mesh.bin + "/mesh-sidecar", andPath: good))
+                return outcome
+            }
+            #expect(try await upgrade(by: "exit 3").error.contains("can't start a workload"))
+            #expect(try await web.status()["sidecar_pid"].number == before["sidecar_pid"].number)
+
+            // It serves the trial, and hangs under the launcher that runs already.
+            let launcher = before["launcher_pid"].number ?? 0
+            let hung = try await upgrade(by: "[ $PPID = \(launcher) ] && exec sleep 600\nexec \(good) \"$@\"")
+            #expect(hung.error.contains("isn't ready after 1 s"), "\(hung)")
+            #expect(try await web.status()["workload_pid"].number == before["workload_pid"].number)
+            #expect(try await answers(mesh))
+            _ = try await web.end()
+        }
+    }
+
+    @Test("a package's files are replaced by the package tool alone", arguments: [Setting(.veth, .root)])
+    func package(_ setting: Setting) async throws {
+        try Skip.unlessInstalled("dpkg-deb")
+        try await Mesh.with(setting) { mesh in
+            // It comes first on the PATH, and owns the mesh's folder.
+            let standIn = """
+                #!/bin/sh
+                [ "$1" = --search ] && exit 0
+                dpkg-deb -x "$2" \(mesh.work)/unpacked && mv \(mesh.work)/unpacked/usr/bin/mesh-sidecar \(mesh.bin)
+                """
+            try mesh.write(standIn + "\n", to: mesh.bin + "/dpkg", mode: 0o755)
+            let web = try await echo(in: mesh)
+            let next = try await build("tree/usr/bin", changing: ["mesh-sidecar"], in: mesh)
+            try mesh.write(
+                "Package: mesh\nVersion: 9\nArchitecture: all\nMaintainer: none\nDescription: test\n",
+                to: "tree/DEBIAN/control")
+            let made = try await mesh.host("dpkg-deb", "--nocheck", "-Znone", "--build", "tree", "next.deb")
+            try #require(made.isSuccess, "\(made)")
+
+            let loose = try await upgrade(mesh, [next])
+            #expect(loose.ending == .exited(1) && loose.error.contains("name the new package"), "\(loose)")
+            let done = try await upgrade(mesh, ["next.deb"] + Self.patient)
+            #expect(done.isSuccess && done.output.contains("installs the package"), "\(done)")
+            #expect(UpgradeLoad.runs(try await web.status()["sidecar_pid"].number, next + "/mesh-sidecar"))
+            #expect(try await answers(mesh))
+            _ = try await web.end()
+        }
+    }
+
+    // MARK: A domain
+
+    private func instances(_ host: Host) async throws -> [JSON] {
+        try JSON(parsing: try await host.mesh("status", "--json").output)["instances"].list
+    }
+
+    private func loaded(_ host: Host) async throws -> [JSON] {
+        try await instances(host).filter { UpgradeLoad.workloads.contains($0["workload"].text ?? "") }
+    }
+
+    /// The processes of all programs of the load.
+    private func programs(_ hosts: [Host]) async throws -> Set<Int> {
+        var found: Set<Int> = []
+        for host in hosts {
+            found.formUnion(try await loaded(host).compactMap { $0["workload_pid"].number })
+        }
+        return found
+    }
+
+    private func upgrade(from host: Host, _ words: [String]) async throws -> String {
+        let outcome = try await host.start(["mesh", "upgrade"] + words + Self.patient, as: "upgrade")
+            .outcome(within: .seconds(300))
+        try #require(outcome.isSuccess, "\(outcome)")
+        return outcome.output
+    }
+
+    @Test("three hosts under load refuse no connection, lose no write and restart no program")
+    func domain() async throws {
+        try await LocalNetwork.with("a", "b", "c") { hosts in
+            let a = hosts[0]
+            let load = try UpgradeLoad(in: a.mesh, isFull: Self.isLong)
+            // Hosts hear each other from the first order on.
+            try await a.type("apply", try a.sleeper("idle"))
+            for (host, names) in zip(hosts.dropFirst(), ["*/*", "*"]) {
+                try await host.type("join", "--host", host.name, try await a.invite("--may-run", names))
+            }
+            try await eventually("all hosts are heard", within: .seconds(60)) {
+                try await a.hosts().count { $0["instances"].number != nil } == 3
+            }
+            try await a.does(["apply"] + load.configs(on: a))
+            try await load.goesOn()
+            let before = try await programs(hosts)
+            let builds = [
+                try await build("next", changing: Executables.names, in: a.mesh),
+                try Executables.folder.get(),
+            ]
+            let stranger = try await hosts[2].mesh("upgrade", builds[0], "--plan")
+            #expect(stranger.ending == .exited(1) && stranger.error.contains("operator's key"), "\(stranger)")
+            try await gateway(of: hosts[1], from: a, to: builds[0], load)
+
+            let rounds = Self.isLong ? 10 : 1
+            for round in 0..<rounds {
+                _ = try await upgrade(from: a, [builds[round % 2]])
+                try await load.goesOn()
+                for host in hosts {
+                    for instance in try await loaded(host) {
+                        #expect(
+                            UpgradeLoad.runs(
+                                instance["sidecar_pid"].number, builds[round % 2] + "/mesh-sidecar"))
+                    }
+                }
+            }
+            #expect(try await programs(hosts) == before)
+            try await load.check(upgrades: rounds)
+            for host in hosts { await host.stopHard() }
+        }
+    }
+
+    /// A connection through b's gateway to a program on c outlives b's upgrade, and the old gateway ends with it.
+    private func gateway(of b: Host, from a: Host, to build: String, _ load: UpgradeLoad) async throws {
+        let held = try a.start(["python3", load.script, "hold", "10.79.0.2", "80"], as: "hold")
+        try await held.says("connected 1")
+        let old = try #require(
+            try await instances(b).first { $0["workload"].text == "mesh/gateway" }?["sidecar_pid"].number)
+        #expect(try await upgrade(from: a, [build, "--host", "b"]).contains("the old gateway goes on"))
+        let new = try a.start(["python3", load.script, "hold", "10.79.0.2", "80"], as: "hold")
+        try await new.says("connected 1")
+        let echoes = held.output.count
+        try await eventually("a further echo") { held.output.count > echoes }
+        #expect(!held.output.contains("reset") && kill(pid_t(old), 0) == 0, "\(held.output)")
+        for client in [held, new] { _ = try await client.end() }
+        try await eventually("the old gateway's end") { kill(pid_t(old), 0) != 0 }
+    }
+}
