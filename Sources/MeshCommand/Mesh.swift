@@ -22,7 +22,7 @@ package enum MeshProcess {
         }
         TreeLinks.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         HostUpgrade.runIfNamed(Array(CommandLine.arguments.dropFirst()))
-        VolumeProcesses.runIfNamed(Array(CommandLine.arguments.dropFirst()))
+        AgentProcesses.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         do {
             if let complaint = WrongVerb.complaint(CommandLine.arguments.dropFirst()) { throw complaint }
             var command = try Mesh.parseAsRoot()

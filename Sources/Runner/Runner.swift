@@ -65,7 +65,7 @@ final class Runner {
     private var clients = 0
     var instances: InstanceSearch
     var volumeUses: VolumeUses
-    private var volumeAgent = VolumeAgentProcess()
+    private var hostAgent = HostAgentProcess()
     /// The last deadline that each launch with a lease was told.
     var leaseDeadlines: [Slot: MonotonicTime] = [:]
     var reloads: [Slot: Reload] = [:]
@@ -128,7 +128,7 @@ final class Runner {
             }
             killLateEndings(at: Runner.now())
             tendHistory(at: Runner.now())
-            volumeAgent.tend(own, placing, launch, at: Runner.now())
+            hostAgent.tend(own, placing, launch, at: Runner.now())
             if isEnding || isClosing && !keeper.kept.values.contains(where: \.phase.isEnding) { return }
             if isIdle(at: Runner.now()) { return }
             let count = mesh_epoll_wait(epoll, &tokens, 64, timeout())
@@ -153,7 +153,7 @@ final class Runner {
         let leanAt = isLean ? nil : now + .seconds(5)
         let times = [
             keeper.next, nextEnding, own.next, placing?.next, nextScheduled(at: now), scaling.next, idleUntil,
-            nextHistory(at: now), leanAt, volumeAgent.next(at: now), placing?.leases.next, gateway.looksAt,
+            nextHistory(at: now), leanAt, hostAgent.next(at: now), placing?.leases.next, gateway.looksAt,
         ]
         guard let next = times.compactMap({ $0 }).min() else { return -1 }
         let left = next - now

@@ -40,7 +40,7 @@ struct LogSelection {
 
 extension LogSelection {
     init(_ json: JSON) throws(Complaint) {
-        guard json["last"].integer ?? 0 >= 0 else { throw VolumeMessage.unexpected }
+        guard json["last"].integer ?? 0 >= 0 else { throw HostMessage.unexpected }
         self.init(
             patterns: json["patterns"].list.compactMap(\.text), last: json["last"].integer,
             since: json["since"].text,

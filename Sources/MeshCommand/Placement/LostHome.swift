@@ -128,7 +128,7 @@ struct LostHome {
     ) throws {
         do {
             try Complaint.at(host) {
-                try VolumeLink(to: host, paths).ask(
+                try HostLink(to: host, paths).ask(
                     .adopt(volume: group.volumes[0], time: held.time, isLoss: true))
             }
         } catch {

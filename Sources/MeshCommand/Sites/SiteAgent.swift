@@ -70,7 +70,7 @@ final class SiteAgent {
         orderFiles = Set(plan.routes.map { paths.orderFile(PlacementOrder.key(of: $0.workload), $0.scope) })
             .sorted()
         host.name = ImageHost.ownName(paths) ?? ""
-        host.status.hasKeys = VolumePeer.own(paths)?.mayRunEverything ?? true
+        host.status.hasKeys = HostPeer.own(paths)?.mayRunEverything ?? true
         let keys = entries(of: paths.ordersFolder(.domain)).filter {
             $0.hasPrefix(PlacementOrder.keyPrefix + "host")
         }

@@ -131,7 +131,7 @@ extension SitePlan {
     /// By the orders that the runner has.
     init(_ runner: RunnerClient) throws {
         let (routes, isWanted) = try SitePlan.standing(runner)
-        let own = VolumePeer.own(runner.paths)
+        let own = HostPeer.own(runner.paths)
         self.init(routes) { own?.mayRun([$0.description]) ?? true }
         self.isWanted = isWanted
     }
@@ -157,7 +157,7 @@ extension MeshPaths {
     var sitesFolder: String { state + "/sites" }
 }
 
-extension VolumePeer {
+extension HostPeer {
     /// Whether it may have the keys that are valid for every name.
     var mayRunEverything: Bool { runs.contains(.everything) }
 }

@@ -14,7 +14,7 @@ final class DomainUpgrade {
     private let own: String
     private var hosts: [String] = []
     /// Made before this host's executables change, and used to the end.
-    private var socket: VolumeSocket?
+    private var socket: HostSocket?
     /// The hosts that have something to do, with the files that they need.
     private var due: [(host: String, files: [ReleaseFile])] = []
     /// About hosts that are left out.
@@ -66,7 +66,7 @@ final class DomainUpgrade {
                 "this host has no operator's key for */*, which other hosts ask for",
                 fix: "type this on a manager (mesh hosts), or upgrade this host alone with --local")
         }
-        socket = try VolumeSocket(calling: others, paths)
+        socket = try HostSocket(calling: others, paths)
     }
 
     /// Prints them. An obstacle on any host stops the upgrade before anything has changed.
@@ -151,7 +151,7 @@ final class DomainUpgrade {
             return try UpgradeService(paths: paths).answer(request, pieces: pieces, send: take)
         }
         _ = socket.launch.news()
-        let link = try VolumeLink(try socket.dial(host, milliseconds: 60_000, insists: true), to: host, paths)
+        let link = try HostLink(try socket.dial(host, milliseconds: 60_000, insists: true), to: host, paths)
         // Heartbeats pause while a runner starts anew.
         link.stopWatchingPeer()
         try link.send(.query(HostQuery(kind: .upgrade, details: request.json).encoded))

@@ -98,7 +98,7 @@ struct Installation {
         let elsewhere = Set(
             others.flatMap { $0.sheet.claims.filter { $0.value.standing == .ready }.keys }
                 .map(\.workload.description))
-        for instance in instances where instance.workload != VolumeSocket.caller {
+        for instance in instances where instance.workload != HostSocket.caller {
             let name = "\(instance.workload) (\(instance.label))"
             guard let process = instance.report["sidecar_pid"].integer.flatMap(pid_t.init(exactly:)),
                 let home = Installation.folder(of: process)
@@ -111,7 +111,7 @@ struct Installation {
             guard isOutdated(process, .sidecar) else { continue }
             if home != folder {
                 survey.notes.append("\(name) stays, since it runs from \(home); upgrade with the mesh there")
-            } else if VolumeSocket.isCarrier(instance.workload)
+            } else if HostSocket.isCarrier(instance.workload)
                 || instance.workload == WorkloadName.domainStore.description
             {
                 survey.needsNewRunner = true

@@ -52,7 +52,7 @@ extension UpgradeRequest {
             let ready = json["ready"].integer,
             [wait, ready].allSatisfy(UpgradeRequest.secondsRange.contains),
             (ReleaseFile.executables + files).allSatisfy({ digests[$0]?.utf8.count == 64 })
-        else { throw VolumeMessage.unexpected }
+        else { throw HostMessage.unexpected }
         self.init(
             step: step, id: json["id"].text ?? "", digests: digests, waitSeconds: wait, readySeconds: ready,
             files: files, takesLeaders: json["leaders"].bool == true, skip: max(0, json["skip"].integer ?? 0))

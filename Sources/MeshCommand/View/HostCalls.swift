@@ -33,13 +33,13 @@ final class HostCalls {
 
     private let hosts: [String]
     private let paths: MeshPaths
-    private let socket: VolumeSocket
+    private let socket: HostSocket
     private var calls: [String: Call] = [:]
     private var living: (hosts: Set<String>?, at: Int) = (nil, .min)
     private var retriesAt = 0
 
     init(_ hosts: [String], _ paths: MeshPaths) throws {
-        (self.hosts, self.paths, socket) = (hosts, paths, try VolumeSocket(calling: hosts, paths))
+        (self.hosts, self.paths, socket) = (hosts, paths, try HostSocket(calling: hosts, paths))
     }
 
     deinit { for host in open { end(host) } }
@@ -80,7 +80,7 @@ final class HostCalls {
     private func receive(from host: String) -> Event? {
         calls[host]?.heardAt = monotonicMilliseconds()
         switch try? calls[host].map({
-            try VolumeMessage(canonical: try $0.stream.receive(atMost: SnapshotIndex.bytesMaximum + 16))
+            try HostMessage(canonical: try $0.stream.receive(atMost: SnapshotIndex.bytesMaximum + 16))
         }) {
         case .more?:
             calls[host]?.isConnected = true
@@ -123,10 +123,10 @@ final class HostCalls {
         mesh_set_parent_death_signal(SIGKILL)
         do {
             let connection = try socket.dial(host, milliseconds: HostCalls.timeoutMilliseconds, insists: true)
-            let link = try VolumeLink(connection, to: host, paths)
+            let link = try HostLink(connection, to: host, paths)
             link.stopWatchingPeer()
             try link.send(.query(query.encoded))
-            try parent.send(VolumeMessage.more.encoded())
+            try parent.send(HostMessage.more.encoded())
             while true {
                 let message = try link.answer(within: 0)
                 try parent.send(message.encoded())
@@ -134,7 +134,7 @@ final class HostCalls {
             }
         } catch {
             let complaint = Complaint(error)
-            try? parent.send(VolumeMessage.refused(what: complaint.what, fix: complaint.fix).encoded())
+            try? parent.send(HostMessage.refused(what: complaint.what, fix: complaint.fix).encoded())
         }
         _exit(0)
     }

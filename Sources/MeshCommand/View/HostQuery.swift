@@ -27,7 +27,7 @@ extension HostQuery {
     init(_ bytes: [UInt8]) throws(Complaint) {
         guard bytes.count <= HostQuery.bytesMaximum, let json = JSON(parsing: bytes),
             let kind = json["kind"].text.flatMap(Kind.init)
-        else { throw VolumeMessage.unexpected }
+        else { throw HostMessage.unexpected }
         self.init(kind: kind, name: json["name"].text, details: json["details"])
     }
 

@@ -28,13 +28,13 @@ struct HostReports {
             return .object([
                 "ends": .list(Explain.told(by: found)), "ended": .list(lastRights(of: names.first ?? "")),
             ])
-        case .logs, .watch, .top, .exec, .run, .upgrade: throw VolumeMessage.unexpected
+        case .logs, .watch, .top, .exec, .run, .upgrade: throw HostMessage.unexpected
         }
     }
 
     /// The workloads that carry the question itself are left out, unless they are asked for.
     func isShown(_ workload: String, named: Bool) -> Bool {
-        covers(workload) && (named || !VolumeSocket.isCarrier(workload))
+        covers(workload) && (named || !HostSocket.isCarrier(workload))
     }
 
     private func instances(_ name: String?, withCarriers: Bool = false) throws(Complaint) -> [Instance] {

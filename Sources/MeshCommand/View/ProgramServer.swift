@@ -20,7 +20,7 @@ final class ProgramServer {
             let order = query.details["order"].text.flatMap({ [UInt8](hex: $0) }).flatMap({
                 try? ProgramOrder(canonical: $0)
             })
-        else { throw VolumeMessage.unexpected }
+        else { throw HostMessage.unexpected }
         // An id has to be one of that workload's instances.
         let isOfWorkload =
             try InstanceName(instance).workload == workload
@@ -37,7 +37,7 @@ final class ProgramServer {
                 ws_col: UInt16(clamping: query.details["columns"].integer ?? 0), ws_xpixel: 0, ws_ypixel: 0))
         // Arguments and variables may be secrets.
         let program = order.words.first.map { String(decoding: $0, as: UTF8.self) } ?? "its own command"
-        VolumeAgent.log(
+        HostAgent.log(
             "\(server.link.peer.host) runs \(program) in \(workload) by mesh \(query.kind.rawValue)")
         try start(query, order, in: instance)
     }
@@ -106,7 +106,7 @@ final class ProgramServer {
         for index in outputs.indices { while try pass(index) {} }
         try server.send(ProgramFrame.end.with(numbers: [UInt16(truncatingIfNeeded: status)]))
         // Input that is still on its way would reset the connection before the end is read.
-        server.link.stream.setPatience(seconds: VolumeLink.silenceSeconds)
+        server.link.stream.setPatience(seconds: HostLink.silenceSeconds)
         while (try? server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) != nil {}
         _exit(0)
     }
@@ -125,10 +125,10 @@ final class ProgramServer {
     }
 
     private func take(_ message: [UInt8]) throws {
-        guard case .bytes(let frame) = try VolumeMessage(canonical: message),
+        guard case .bytes(let frame) = try HostMessage(canonical: message),
             waiting.count <= ProgramFrame.window
         else {
-            throw VolumeMessage.unexpected
+            throw HostMessage.unexpected
         }
         let (first, second) = (ProgramFrame.number(0, in: frame), ProgramFrame.number(1, in: frame))
         switch frame.first.flatMap(ProgramFrame.init) {

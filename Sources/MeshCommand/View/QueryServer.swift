@@ -4,11 +4,11 @@ import Glibc
 import SidecarProtocol
 
 final class QueryServer {
-    let link: VolumeLink
+    let link: HostLink
     let paths: MeshPaths
     private var checkedAt = monotonicMilliseconds()
 
-    init(_ link: VolumeLink, _ paths: MeshPaths) { (self.link, self.paths) = (link, paths) }
+    init(_ link: HostLink, _ paths: MeshPaths) { (self.link, self.paths) = (link, paths) }
 
     func serve(_ query: HostQuery) throws {
         guard !link.peer.operates.isEmpty else { throw refusal() }

@@ -32,7 +32,7 @@ enum ProgramFrame: UInt8 {
 }
 
 struct RemoteProgram {
-    private let link: VolumeLink
+    private let link: HostLink
     private let terminal: CallersTerminal?
     private let signals: Int32
     private var hasInput: Bool
@@ -44,11 +44,11 @@ struct RemoteProgram {
         _ paths: MeshPaths
     ) throws -> Never {
         let status = try Complaint.at(target.host) {
-            let socket = try VolumeSocket(calling: [target.host], paths)
+            let socket = try HostSocket(calling: [target.host], paths)
             defer { withExtendedLifetime(socket) {} }
             let connection = try socket.dial(
                 target.host, milliseconds: HostCalls.timeoutMilliseconds, insists: true)
-            let link = try VolumeLink(connection, to: target.host, paths)
+            let link = try HostLink(connection, to: target.host, paths)
             let terminal = order.hasTerminal ? CallersTerminal(of: nil) : nil
             let size = terminal?.size ?? winsize()
             let details = JSON.object([
@@ -80,7 +80,7 @@ struct RemoteProgram {
                 guard misses < RemoteProgram.missesMaximum else { throw Complaint.silence }
             }
             if polled[0].revents != 0 {
-                if let status = try take(try link.answerBytes(within: VolumeLink.silenceSeconds)) {
+                if let status = try take(try link.answerBytes(within: HostLink.silenceSeconds)) {
                     return status
                 }
             }

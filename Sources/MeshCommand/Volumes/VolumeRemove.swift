@@ -62,7 +62,7 @@ struct VolumeRemove: Verb {
         for host in try hosts.all()
         where host.sheet.details.copies(of: [volume]).contains(where: { $0.source == own }) {
             let name = host.sheet.host
-            if host.isAlive, (try? VolumeLink(to: name, paths).ask(.drop(volume: volume))) != nil { continue }
+            if host.isAlive, (try? HostLink(to: name, paths).ask(.drop(volume: volume))) != nil { continue }
             left +=
                 Table.visible("mesh: \(name) keeps its copy; remove it there: mesh volume remove \(volume)")
                 + "\n"

@@ -59,15 +59,15 @@ import Testing
         (
             "volume-message",
             { bytes in
-                guard let message = try? VolumeMessage(canonical: bytes) else { return }
-                precondition((try? VolumeMessage(canonical: message.encoded())) == message)
+                guard let message = try? HostMessage(canonical: bytes) else { return }
+                precondition((try? HostMessage(canonical: message.encoded())) == message)
             }
         ),
     ]
 
     @Test("no damage to an index or a message about volumes ends its reader")
     func mutations() throws {
-        let messages: [VolumeMessage] = [
+        let messages: [HostMessage] = [
             .offer(VolumeRecord(volumes: ["shop/data"], epoch: 1), digest: [1], processor: "x86_64"),
             .renew(volume: "shop/data", to: "b", isLast: true), .adopt(volume: "shop/data", time: 7),
             .hold(volume: "shop/data", orders: [[1, 2]]), .blocks([[1, 2], [3]]),

@@ -1,4 +1,4 @@
-// Two hosts give each other the `SiteRecord`s that the other one lacks, over a `VolumeLink`.
+// Two hosts give each other the `SiteRecord`s that the other one lacks, over a `HostLink`.
 //
 // A host gets the keys of the names whose workloads it may run. Only a host that may run everything gets the keys of the
 // account and of the authority, and only such a host is believed.
@@ -24,9 +24,9 @@ struct SiteExchange {
 
     private let store: SiteStore
     private let plan: SitePlan
-    private let peer: VolumePeer
+    private let peer: HostPeer
 
-    private init(with peer: VolumePeer, _ paths: MeshPaths) throws {
+    private init(with peer: HostPeer, _ paths: MeshPaths) throws {
         guard let runner = try RunnerClient(paths) else {
             throw Complaint("no runner runs", fix: "try again")
         }
@@ -36,7 +36,7 @@ struct SiteExchange {
     }
 
     static func call(_ host: String, _ paths: MeshPaths) throws -> SiteStatus.Peer {
-        let link = try VolumeLink(to: host, paths)
+        let link = try HostLink(to: host, paths)
         let exchange = try SiteExchange(with: link.peer, paths)
         func ask(_ request: Message) throws -> Message {
             try link.send(.sites(request.encoded()))
@@ -49,7 +49,7 @@ struct SiteExchange {
             hasKeys: link.peer.mayRunEverything, hasLego: answer.hasLego, problem: answer.problem)
     }
 
-    static func answer(_ bytes: [UInt8], from peer: VolumePeer, _ paths: MeshPaths) throws -> VolumeMessage {
+    static func answer(_ bytes: [UInt8], from peer: HostPeer, _ paths: MeshPaths) throws -> HostMessage {
         let exchange = try SiteExchange(with: peer, paths)
         let request = try exchange.take(bytes)
         let deadline = monotonicMilliseconds() + patienceMilliseconds
@@ -69,7 +69,7 @@ struct SiteExchange {
     }
 
     private func take(_ bytes: [UInt8]) throws -> Message {
-        guard let message = Message(bytes) else { throw VolumeMessage.unexpected }
+        guard let message = Message(bytes) else { throw HostMessage.unexpected }
         if peer.mayRunEverything { try store.merge(message.records) }
         return message
     }
@@ -85,7 +85,7 @@ struct SiteExchange {
     }
 
     /// The part of a record that a host may have.
-    static func share(of record: SiteRecord, for peer: VolumePeer, in plan: SitePlan) -> SiteRecord? {
+    static func share(of record: SiteRecord, for peer: HostPeer, in plan: SitePlan) -> SiteRecord? {
         guard !peer.mayRunEverything else { return record }
         switch record.kind {
         case .account, .authority:

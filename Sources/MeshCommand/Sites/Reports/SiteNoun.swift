@@ -69,7 +69,7 @@ struct SiteRenew: Verb {
 
     func answer() throws -> Answer {
         var report = try SiteReport(try RunnerClient.started(options.place))
-        guard VolumePeer.own(options.place.paths)?.mayRunEverything ?? true else {
+        guard HostPeer.own(options.place.paths)?.mayRunEverything ?? true else {
             throw SiteRenewal.withoutKeys
         }
         let (plan, wanted) = (report.plan, names.map { $0.lowercased() })

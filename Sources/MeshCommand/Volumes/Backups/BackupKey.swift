@@ -3,7 +3,7 @@
 // Theory of operation
 //
 //   `mesh apply` makes it, prints it, and keeps it in a file. The order carries only its id, a hash. Each host that may run
-//   the service fetches the key from one that has it, over a `VolumeLink`, whose certificates say who may.
+//   the service fetches the key from one that has it, over a `HostLink`, whose certificates say who may.
 
 import Glibc
 import Placement
@@ -91,7 +91,7 @@ struct BackupKey {
             return false
         }
         return held(settings, of: group.volumes[0], paths) == nil
-            && VolumePeer.own(paths)?.mayRun(group.workloads) == true
+            && HostPeer.own(paths)?.mayRun(group.workloads) == true
     }
 
     /// This host's, or else another host's.
@@ -104,7 +104,7 @@ struct BackupKey {
         }
         for host in (others ?? []).map(\.host).shuffled() {
             guard
-                case .bytes(let bytes)? = try? VolumeLink(to: host, paths).ask(.key(volume: group.volumes[0])),
+                case .bytes(let bytes)? = try? HostLink(to: host, paths).ask(.key(volume: group.volumes[0])),
                 case let key = BackupKey(text: String(decoding: bytes, as: UTF8.self)),
                 key.id == settings.keyID
             else { continue }
@@ -118,8 +118,8 @@ struct BackupKey {
         )
     }
 
-    static func answer(to peer: VolumePeer, for group: VolumeGroup, _ paths: MeshPaths) throws
-        -> VolumeMessage
+    static func answer(to peer: HostPeer, for group: VolumeGroup, _ paths: MeshPaths) throws
+        -> HostMessage
     {
         guard peer.mayRun(group.workloads), let settings = group.backupOwner?.place.data.backup,
             let key = held(settings, of: group.volumes[0], paths)

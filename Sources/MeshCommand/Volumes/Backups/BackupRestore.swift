@@ -45,7 +45,7 @@ enum BackupRestore {
     ///
     /// - Returns: a line about it, or about the next step; empty where no service waits.
     static func resume(_ volume: KeptVolume, _ paths: MeshPaths) throws -> String {
-        guard let hosts = DomainHosts.ofVolumes(paths), let own = VolumePeer.own(paths),
+        guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths),
             let group = try? hosts.group(withVolume: volume.title), !group.home.isEmpty,
             try !HostDuty.isAlive(group.home, hosts)
         else { return "" }

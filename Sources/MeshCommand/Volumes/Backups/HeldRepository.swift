@@ -16,7 +16,7 @@ struct HeldRepository {
     }
 
     /// Answers requests until the other host hangs up. The home may write, and any host that may run the service may read.
-    static func serve(_ volume: String, keyID: String, over link: VolumeLink, _ hosts: DomainHosts) throws {
+    static func serve(_ volume: String, keyID: String, over link: HostLink, _ hosts: DomainHosts) throws {
         let (group, paths) = (try hosts.group(withVolume: volume), hosts.runner.paths)
         guard let settings = group.backupOwner?.place.data.backup, settings.host == ImageHost.ownName(paths),
             link.peer.mayRun(group.workloads)
@@ -33,7 +33,7 @@ struct HeldRepository {
             folder: folder, draft: "\(folder)/.coming-\(SnapshotStore.key(of: group.volumes))", paths: paths)
         try link.send(.done)
         while let head = try? link.receive(atMost: 2 * RepositoryRequest.headBytesMaximum) {
-            guard let request = RepositoryRequest(parsing: head) else { throw VolumeMessage.unexpected }
+            guard let request = RepositoryRequest(parsing: head) else { throw HostMessage.unexpected }
             let body = try link.receive(atMost: request.bodyBytes)
             guard [.get, .head].contains(request.method) || link.peer.host == group.home else {
                 throw Complaint(

@@ -12,7 +12,7 @@ final class RepositoryRelay {
     /// As restic names it.
     let repository: String
     private let host: String
-    private let link: VolumeLink
+    private let link: HostLink
     private let process: pid_t
     /// Brings the child's failure.
     private let stream: FrameStream
@@ -23,7 +23,7 @@ final class RepositoryRelay {
             throw Complaint(
                 "\(host), which keeps the backups, is no host that answers", fix: "see mesh hosts")
         }
-        let request = VolumeMessage.repository(volume: volume, keyID: keyID)
+        let request = HostMessage.repository(volume: volume, keyID: keyID)
         let link = try Complaint.at(host) { try RepositoryRelay.open(request, at: host, paths, tries: 4) }
         let listener = BlobServer.listen(on: 0, address: INADDR_LOOPBACK)
         guard listener >= 0 else {
@@ -39,7 +39,7 @@ final class RepositoryRelay {
             signal(SIGPIPE, SIG_IGN)
             do { while true { try RepositoryRelay.relay(listener, token, link) } } catch {
                 try? other.send(
-                    VolumeMessage.refused(what: Complaint(error).what, fix: Complaint(error).fix).encoded())
+                    HostMessage.refused(what: Complaint(error).what, fix: Complaint(error).fix).encoded())
             }
             _exit(1)
         }
@@ -49,13 +49,13 @@ final class RepositoryRelay {
     }
 
     /// The other host may take a moment to hear of a new order, or of a host's removal.
-    private static func open(_ request: VolumeMessage, at host: String, _ paths: MeshPaths, tries: Int) throws
-        -> VolumeLink
+    private static func open(_ request: HostMessage, at host: String, _ paths: MeshPaths, tries: Int) throws
+        -> HostLink
     {
         do {
-            let link = try VolumeLink(to: host, paths)
+            let link = try HostLink(to: host, paths)
             try link.send(request)
-            _ = try link.answer(within: VolumeLink.silenceSeconds)
+            _ = try link.answer(within: HostLink.silenceSeconds)
             return link
         } catch {
             guard tries > 1 else { throw error }
@@ -74,7 +74,7 @@ final class RepositoryRelay {
         var polled = pollfd(fd: stream.descriptor, events: Int16(POLLIN), revents: 0)
         guard knownFailure == nil, poll(&polled, 1, 0) == 1 else { return knownFailure }
         knownFailure = Complaint("the relay to \(host) has ended", fix: "try again")
-        if case .refused(let what, let fix)? = try? VolumeMessage(
+        if case .refused(let what, let fix)? = try? HostMessage(
             canonical: try stream.receive(atMost: 1 << 16))
         {
             knownFailure = Complaint("\(host): \(what)", fix: fix)
@@ -83,11 +83,11 @@ final class RepositoryRelay {
     }
 
     /// One connection, with one request.
-    private static func relay(_ listener: Int32, _ token: String, _ link: VolumeLink) throws {
+    private static func relay(_ listener: Int32, _ token: String, _ link: HostLink) throws {
         let client = FrameStream(descriptor: accept(listener, nil, nil))
         guard client.descriptor >= 0 else { return }
         defer { close(client.descriptor) }
-        client.setPatience(seconds: VolumeLink.silenceSeconds)
+        client.setPatience(seconds: HostLink.silenceSeconds)
         guard let head = HTTPHead.read(client.descriptor, atMost: RepositoryRequest.headBytesMaximum),
             let request = RepositoryRequest(parsing: head.lines),
             BLAKE2b.hash(Array(request.token.utf8)) == BLAKE2b.hash(Array(token.utf8)),
@@ -96,11 +96,11 @@ final class RepositoryRelay {
         else { return }
         try link.send(head.lines)
         try link.send(Array(head.rest) + rest)
-        let response = try link.answerBytes(within: 6 * VolumeLink.silenceSeconds)
+        let response = try link.answerBytes(within: 6 * HostLink.silenceSeconds)
         // restic may send its next request before it has read this answer.
         guard mesh_fork() == 0 else { return }
         mesh_set_parent_death_signal(SIGKILL)
-        client.setPatience(seconds: VolumeLink.workSeconds)
+        client.setPatience(seconds: HostLink.workSeconds)
         _exit(writeAll(client.descriptor, response) ? 0 : 1)
     }
 }

@@ -39,38 +39,38 @@ struct CopySender {
         (record.time, record.bytes) = (UInt64(clamping: snapshot.time.milliseconds), UInt64(index.bytes))
     }
 
-    func answer(_ hosts: [String]) -> VolumeMessage {
+    func answer(_ hosts: [String]) -> HostMessage {
         .renewed(hosts: hosts, time: record.time, pauseMilliseconds: UInt64(snapshot.pauseMilliseconds))
     }
 
-    func send(over link: VolumeLink) throws {
+    func send(over link: HostLink) throws {
         guard link.peer.mayRun(group.workloads) else {
             throw Complaint("it wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
         }
         var record = record
         record.sourceClock = VolumeRecords.clock
-        let offer = VolumeMessage.offer(
+        let offer = HostMessage.offer(
             record, digest: BLAKE2b.hash(encoded), processor: CopySender.processor)
         guard try link.ask(offer) == .more else { return }
         try link.send(encoded)
-        guard case .blocks(let files) = try link.answer() else { throw VolumeMessage.unexpected }
+        guard case .blocks(let files) = try link.answer() else { throw HostMessage.unexpected }
         for numbers in files {
             guard let node = index.nodes[numbers[0]], node.isFile,
                 numbers.dropFirst().allSatisfy({ $0 < node.blocks })
-            else { throw VolumeMessage.unexpected }
+            else { throw HostMessage.unexpected }
             let file = try CopiedFile(SnapshotStore.file(numbers[0], in: snapshot.store.folder), O_RDONLY)
             for block in numbers.dropFirst().map({ Int($0) }) {
                 try link.send(try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes))
             }
         }
-        guard try link.answer() == .done else { throw VolumeMessage.unexpected }
+        guard try link.answer() == .done else { throw HostMessage.unexpected }
     }
 
     // MARK: Copies
 
     /// Renews as many copies as the service is to have, and notes in its volumes' records why any are missing.
     static func renew(_ group: VolumeGroup, among hosts: [DomainHosts.Host], tries: Int, _ paths: MeshPaths)
-        throws -> VolumeMessage
+        throws -> HostMessage
     {
         do {
             let answer = try spread(group, hosts, tries, paths)
@@ -84,7 +84,7 @@ struct CopySender {
 
     private static func spread(
         _ group: VolumeGroup, _ hosts: [DomainHosts.Host], _ tries: Int, _ paths: MeshPaths
-    ) throws -> VolumeMessage {
+    ) throws -> HostMessage {
         var sender: CopySender?
         var served: [String] = []
         var failures: [Complaint] = []
@@ -92,7 +92,7 @@ struct CopySender {
             let current = try sender ?? CopySender(group, tries: tries, paths)
             sender = current
             do {
-                try Complaint.at(host) { try current.send(over: try VolumeLink(to: host, paths)) }
+                try Complaint.at(host) { try current.send(over: try HostLink(to: host, paths)) }
                 served.append(host)
             } catch { failures.append(error) }
         }
@@ -122,7 +122,7 @@ struct CopySender {
         _ group: VolumeGroup, besides served: [String], _ hosts: [DomainHosts.Host], _ paths: MeshPaths
     ) {
         for host in surplus(group, besides: served, hosts) {
-            guard let link = try? VolumeLink(to: host, paths) else { continue }
+            guard let link = try? HostLink(to: host, paths) else { continue }
             for volume in group.volumes { _ = try? link.ask(.drop(volume: volume)) }
         }
     }

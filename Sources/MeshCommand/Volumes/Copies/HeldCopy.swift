@@ -38,13 +38,13 @@ struct HeldCopy {
 
     /// - Parameters:
     ///   - encoded: the newer index.
-    ///   - request: asks for blocks, as `VolumeMessage.blocks` lists them.
+    ///   - request: asks for blocks, as `HostMessage.blocks` lists them.
     ///   - next: the next one of those blocks.
     func update(to encoded: [UInt8], request: ([[UInt64]]) throws -> Void, next: () throws -> [UInt8]) throws
     {
         let new = try SnapshotIndex(canonical: encoded)
         let names = volumes.map { String($0.split(separator: "/").last ?? "") }
-        guard new.volumes.sorted() == names.sorted() else { throw VolumeMessage.unexpected }
+        guard new.volumes.sorted() == names.sorted() else { throw HostMessage.unexpected }
         try replay()
         try store.make()
         let old = (try? SnapshotStore.index(indexFile)) ?? SnapshotIndex()

@@ -31,7 +31,7 @@ enum StandbyImages {
 
     /// For all workloads of these namespaces that this host may run.
     static func fetch(of namespaces: Set<String>, _ paths: MeshPaths) throws {
-        guard let hosts = DomainHosts.ofVolumes(paths), let own = VolumePeer.own(paths) else { return }
+        guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths) else { return }
         var failure: (any Error)?
         for work in try hosts.placed().works
         where namespaces.contains(work.workload.namespace) && own.mayRun([work.workload.description]) {

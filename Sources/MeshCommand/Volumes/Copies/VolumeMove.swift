@@ -79,9 +79,9 @@ struct GroupMove {
     /// - Returns: what has become of the service.
     func carryOut() throws -> String {
         let (volume, paths) = (group.volumes[0], hosts.runner.paths)
-        let target = try Complaint.at(host) { try VolumeLink(to: host, paths) }
+        let target = try Complaint.at(host) { try HostLink(to: host, paths) }
         try Complaint.at(host) { try target.ask(.prepare(volume: volume)) }
-        let source = try Complaint.at(group.home) { try VolumeLink(to: group.home, paths) }
+        let source = try Complaint.at(group.home) { try HostLink(to: group.home, paths) }
         StandardError.write(
             Table.visible("mesh: the data of \(group.title) is being copied to \(host)") + "\n")
         // Each pass leaves less for the time in which the service is away.
@@ -106,10 +106,10 @@ struct GroupMove {
             + (group.members.allSatisfy(\.isStopped) ? "" : ", and was away for \(away)")
     }
 
-    private func send(by source: VolumeLink, isLast: Bool) throws -> UInt64 {
+    private func send(by source: HostLink, isLast: Bool) throws -> UInt64 {
         do {
             let answer = try source.ask(.renew(volume: group.volumes[0], to: host, isLast: isLast))
-            guard case .renewed(_, let time, _) = answer else { throw VolumeMessage.unexpected }
+            guard case .renewed(_, let time, _) = answer else { throw HostMessage.unexpected }
             return time
         } catch {
             throw Complaint(
@@ -127,7 +127,7 @@ struct GroupMove {
         return now
     }
 
-    private func handOver(_ source: VolumeLink, _ target: VolumeLink) throws {
+    private func handOver(_ source: HostLink, _ target: HostLink) throws {
         let group = try current()
         let stop = try MoveStop(group, hosts)
         try Complaint.at(group.home) {
@@ -206,11 +206,11 @@ struct VolumeCopy: Verb {
             throw Complaint(
                 "no other host can keep a copy of \(group.title)'s data", fix: "add one by mesh invite")
         }
-        let link = try Complaint.at(group.home) { try VolumeLink(to: group.home, options.place.paths) }
+        let link = try Complaint.at(group.home) { try HostLink(to: group.home, options.place.paths) }
         guard
             case .renewed(let holders, _, let pause) = try link.ask(
                 .renew(volume: group.volumes[0], to: "", isLast: false))
-        else { throw VolumeMessage.unexpected }
+        else { throw HostMessage.unexpected }
         let facts = JSON.object([
             "volumes": .list(group.volumes.map { .text($0) }), "hosts": .list(holders.map { .text($0) }),
             "pause_ms": .number(Int(clamping: pause)), "done": .bool(true),

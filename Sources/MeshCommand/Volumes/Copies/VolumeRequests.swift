@@ -6,42 +6,42 @@ import Primitives
 import SidecarProtocol
 
 struct VolumeRequests {
-    private let link: VolumeLink
+    private let link: HostLink
     private let paths: MeshPaths
-    private let own: VolumePeer
+    private let own: HostPeer
     private let hosts: DomainHosts
     /// To the host that a move goes to, kept from the first pass for the last one.
-    private var target: VolumeLink?
+    private var target: HostLink?
     /// See `MoveStop`.
     private var resumptions: [[UInt8]] = []
 
     static func serve(_ connection: Int32, _ paths: MeshPaths) throws {
-        let link = try VolumeLink(connection, isCaller: false, paths)
+        let link = try HostLink(connection, isCaller: false, paths)
         var requests: VolumeRequests?
-        link.stream.setPatience(seconds: VolumeLink.workSeconds)
+        link.stream.setPatience(seconds: HostLink.workSeconds)
         defer { requests?.resume() }
         while let bytes = try? link.receive(atMost: SnapshotIndex.bytesMaximum) {
             do {
-                if case .query(let query) = try VolumeMessage(canonical: bytes) {
+                if case .query(let query) = try HostMessage(canonical: bytes) {
                     return try QueryServer(link, paths).serve(try HostQuery(query))
                 }
                 var current = try requests ?? VolumeRequests(link, paths)
                 defer { requests = current }
-                try link.send(try current.answer(try VolumeMessage(canonical: bytes)))
-                link.stream.setPatience(seconds: VolumeLink.workSeconds)
+                try link.send(try current.answer(try HostMessage(canonical: bytes)))
+                link.stream.setPatience(seconds: HostLink.workSeconds)
             } catch {
                 requests?.resume()
                 try link.send(.refused(what: Complaint(error).what, fix: Complaint(error).fix))
                 // The caller may still be sending blocks, and reads the reason after the last one.
-                link.stream.setPatience(seconds: VolumeLink.silenceSeconds)
+                link.stream.setPatience(seconds: HostLink.silenceSeconds)
                 while (try? link.receive(atMost: SnapshotIndex.blockBytes)) != nil {}
                 return
             }
         }
     }
 
-    private init(_ link: VolumeLink, _ paths: MeshPaths) throws {
-        guard let hosts = DomainHosts.ofVolumes(paths), let own = VolumePeer.own(paths) else {
+    private init(_ link: HostLink, _ paths: MeshPaths) throws {
+        guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths) else {
             throw Complaint("it doesn't hear the other hosts yet", fix: "try again")
         }
         (self.link, self.paths, self.own, self.hosts) = (link, paths, own, hosts)
@@ -52,7 +52,7 @@ struct VolumeRequests {
         resumptions = []
     }
 
-    private mutating func answer(_ request: VolumeMessage) throws -> VolumeMessage {
+    private mutating func answer(_ request: HostMessage) throws -> HostMessage {
         switch request {
         case .offer(let record, let digest, let processor): try take(record, digest, processor)
         case .renew(let volume, let host, let isLast): return try renew(try operated(volume), host, isLast)
@@ -67,7 +67,7 @@ struct VolumeRequests {
             return try BackupKey.answer(to: link.peer, for: try hosts.group(withVolume: volume), paths)
         case .repository(let volume, let id): try HeldRepository.serve(volume, keyID: id, over: link, hosts)
         case .sites(let bytes): return try SiteExchange.answer(bytes, from: link.peer, paths)
-        case .query, .bytes, .done, .more, .blocks, .renewed, .refused: throw VolumeMessage.unexpected
+        case .query, .bytes, .done, .more, .blocks, .renewed, .refused: throw HostMessage.unexpected
         }
         return .done
     }
@@ -94,7 +94,7 @@ struct VolumeRequests {
         var record = record
         record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecords.clock
         let group = try hosts.group(withVolume: record.volumes.first ?? "")
-        let peer: VolumePeer = link.peer
+        let peer: HostPeer = link.peer
         // A former home that hasn't heard of its successor must not overwrite the successor's copies.
         guard group.home == peer.host, record.source == peer.host, peer.mayRun(group.workloads),
             record.volumes.allSatisfy(group.volumes.contains), record.workloads == group.workloads
@@ -117,7 +117,7 @@ struct VolumeRequests {
             let copy = try HeldCopy(of: record.volumes, paths)
             if try !copy.has(digest) {
                 try link.send(.more)
-                link.stream.setPatience(seconds: 3 * VolumeLink.silenceSeconds)
+                link.stream.setPatience(seconds: 3 * HostLink.silenceSeconds)
                 try copy.update(to: try link.receive(atMost: SnapshotIndex.bytesMaximum)) {
                     try link.send(.blocks($0))
                 } next: {
@@ -168,7 +168,7 @@ struct VolumeRequests {
     }
 
     private func drop(_ volume: String) throws {
-        let peer: VolumePeer = link.peer
+        let peer: HostPeer = link.peer
         let home = (try? hosts.group(withVolume: volume))?.home
         for record in VolumeRecords(paths: paths).copies(of: [volume]) {
             guard
@@ -185,8 +185,7 @@ struct VolumeRequests {
 
     // MARK: The home
 
-    private mutating func renew(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> VolumeMessage
-    {
+    private mutating func renew(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
         guard group.home == own.host else {
             throw Complaint("its order has \(group.title) on \(group.home)", fix: "try again")
         }
@@ -200,7 +199,7 @@ struct VolumeRequests {
         let paths = paths
         let link =
             try target.flatMap { $0.peer.host == host ? $0 : nil }
-            ?? Complaint.at(host) { try VolumeLink(to: host, paths) }
+            ?? Complaint.at(host) { try HostLink(to: host, paths) }
         target = link
         let sender = try CopySender(group, tries: 5, paths)
         try Complaint.at(host) { try sender.send(over: link) }
@@ -212,10 +211,10 @@ struct VolumeRequests {
     }
 }
 
-extension VolumePeer {
+extension HostPeer {
     /// This host.
-    static func own(_ paths: MeshPaths) -> VolumePeer? {
+    static func own(_ paths: MeshPaths) -> HostPeer? {
         guard let files = try? TrustFiles(paths), let issuer = files.issuer else { return nil }
-        return VolumePeer(issuer: issuer, files.bundle, revoked: [], at: KeyFiles.now())
+        return HostPeer(issuer: issuer, files.bundle, revoked: [], at: KeyFiles.now())
     }
 }

@@ -102,7 +102,7 @@ struct HeldLog {
             let next = [last + PostgresLog.pageBytes, (last / state.segmentBytes + 1) * state.segmentBytes]
             guard let position = PostgresLog.position(of: page),
                 number == 0 ? position == last : next.contains(position)
-            else { throw VolumeMessage.unexpected }
+            else { throw HostMessage.unexpected }
             let (segment, offset) = position.quotientAndRemainder(dividingBy: state.segmentBytes)
             let file = try written[segment] ?? CopiedFile(self.file(ofSegment: segment), O_RDWR | O_CREAT)
             state.end.page = position
@@ -168,7 +168,7 @@ struct HeldLog {
     // MARK: The link
 
     /// Takes batches from the host that the copy came from, until that host hangs up.
-    static func receive(_ volume: String, over link: VolumeLink, _ paths: MeshPaths) throws {
+    static func receive(_ volume: String, over link: HostLink, _ paths: MeshPaths) throws {
         var batch: LogBatch?
         while true {
             do {

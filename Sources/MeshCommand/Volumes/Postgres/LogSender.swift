@@ -52,12 +52,12 @@ struct LogSender {
 
     private func follow() throws {
         let worker = try SnapshotWorker(["log"] + group.volumes.map { KeptVolume($0, in: paths).folder })
-        let link = try VolumeLink(to: host, paths)
+        let link = try HostLink(to: host, paths)
         try link.send(.log(volume: group.volumes[0]))
         var (checksAt, snapshotAt) = (monotonicMilliseconds() + LogSender.checkMilliseconds, 0)
         var (rest, former) = (UInt32(0), [[UInt8]]())
         while LogSender.isServer(server) {
-            let position = try link.answerBytes(within: VolumeLink.silenceSeconds)
+            let position = try link.answerBytes(within: HostLink.silenceSeconds)
             sleep(rest)
             try worker.stream.send(position)
             let bytes = try worker.stream.receive(atMost: LogBatch.bytesMaximum)

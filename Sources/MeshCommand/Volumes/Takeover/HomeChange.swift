@@ -66,7 +66,7 @@ struct HomeChange {
         switch step {
         case .repair(let home):
             // Without a lease a single status has led here, and any host can write one.
-            guard try group.takesOver || VolumeLink(to: home, paths).peer.mayRun(group.workloads) else {
+            guard try group.takesOver || HostLink(to: home, paths).peer.mayRun(group.workloads) else {
                 throw Complaint(
                     "\(home) claims newer data, and wasn't invited to run it", fix: "look at that host")
             }

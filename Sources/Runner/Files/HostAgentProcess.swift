@@ -8,7 +8,7 @@ import Primitives
 import SidecarProtocol
 import SystemIO
 
-struct VolumeAgentProcess {
+struct HostAgentProcess {
     private var process: pid_t?
     /// When one that has ended is started again.
     private var startsAt: MonotonicTime?
@@ -24,13 +24,13 @@ struct VolumeAgentProcess {
         }
         if let due = startsAt, due <= now { startsAt = nil }
         guard process == nil, startsAt == nil else { return }
-        var isNeeded = VolumeAgentProcess.hasBackups(own) || VolumeAgentProcess.hasSites(own)
+        var isNeeded = HostAgentProcess.hasBackups(own) || HostAgentProcess.hasSites(own)
         if let domain, now >= looksAt {
             looksAt = now + .milliseconds(500)
-            if !domain.placer.others.isEmpty || VolumeAgentProcess.hasBackups(domain) { isNeeded = true }
-            if VolumeAgentProcess.hasSites(domain) { isNeeded = true }
+            if !domain.placer.others.isEmpty || HostAgentProcess.hasBackups(domain) { isNeeded = true }
+            if HostAgentProcess.hasSites(domain) { isNeeded = true }
         }
-        if isNeeded { process = VolumeAgentProcess.start(launch) }
+        if isNeeded { process = HostAgentProcess.start(launch) }
     }
 
     private static func hasBackups(_ placing: Placing) -> Bool {

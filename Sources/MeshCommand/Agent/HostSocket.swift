@@ -6,7 +6,7 @@ import CLinuxShims
 import Glibc
 import SidecarProtocol
 
-final class VolumeSocket {
+final class HostSocket {
     /// No verb of the command's own.
     static let verb = "host-socket"
     private static let port: UInt16 = 5_001
@@ -24,15 +24,15 @@ final class VolumeSocket {
 
     /// At which other hosts call this one: `mesh/agent-HOST`.
     init(listeningAs host: String, _ paths: MeshPaths) throws {
-        let options = ["--serve", "\(VolumeSocket.port)", "--accept", VolumeSocket.caller]
-        launch = try VolumeSocket.start("mesh/\(VolumeSocket.prefix)\(host)", options, [], paths, tries: 3)
-        descriptor = try VolumeSocket.receive(from: launch.channel, milliseconds: 20_000)
+        let options = ["--serve", "\(HostSocket.port)", "--accept", HostSocket.caller]
+        launch = try HostSocket.start("mesh/\(HostSocket.prefix)\(host)", options, [], paths, tries: 3)
+        descriptor = try HostSocket.receive(from: launch.channel, milliseconds: 20_000)
     }
 
     /// One sidecar for calls to all these hosts.
     init(calling hosts: [String], _ paths: MeshPaths) throws {
-        let options = hosts.flatMap { ["--call", "mesh/\(VolumeSocket.prefix)\($0):\(VolumeSocket.port)"] }
-        launch = try VolumeSocket.start(VolumeSocket.caller, options, ["call"], paths, tries: 3)
+        let options = hosts.flatMap { ["--call", "mesh/\(HostSocket.prefix)\($0):\(HostSocket.port)"] }
+        launch = try HostSocket.start(HostSocket.caller, options, ["call"], paths, tries: 3)
     }
 
     /// A connection to one of them, which the caller closes. Children of this process may dial, too, and at once.
@@ -44,7 +44,7 @@ final class VolumeSocket {
         let request = [insists ? 1 : 0] + Array(host.utf8)
         mesh_send(launch.channel, request, request.count, [theirs.descriptor], 1)
         close(theirs.descriptor)
-        return try VolumeSocket.receive(from: own.descriptor, milliseconds: milliseconds)
+        return try HostSocket.receive(from: own.descriptor, milliseconds: milliseconds)
     }
 
     private static func receive(from channel: Int32, milliseconds: Int) throws(Complaint) -> Int32 {

@@ -1,5 +1,5 @@
-// `mesh host-agent`: this host's part in copying, moving and backing up volumes. The runner starts it once there are
-// backups to make, sites to serve, or volumes in a domain of several hosts, and it ends with the runner.
+// `mesh host-agent`: answers other hosts, copies and backs up this host's volumes, and tends its sites. The runner starts it
+// once there are other hosts, backups to make or sites to serve, and it ends with the runner.
 //
 // Theory of operation
 //
@@ -12,7 +12,7 @@ import Placement
 import Primitives
 import SidecarProtocol
 
-final class VolumeAgent {
+final class HostAgent {
     /// No verb of the command's own.
     static let verb = "host-agent"
     private static let lookMilliseconds = 2_000
@@ -32,7 +32,7 @@ final class VolumeAgent {
     private let paths = MeshPaths.current()
     private var host = ""
     /// Nil while this host is alone.
-    private var socket: VolumeSocket?
+    private var socket: HostSocket?
     private var jobs: [String: Job] = [:]
     private var connections: Set<pid_t> = []
     /// Since when each `HomeChange` has been due, by its title.
@@ -41,7 +41,7 @@ final class VolumeAgent {
     private var isAlert = false
 
     static func run() -> Never {
-        do { try VolumeAgent().serve() } catch { log("no volumes are copied", error) }
+        do { try HostAgent().serve() } catch { log("the agent has ended", error) }
         exit(1)
     }
 
@@ -67,12 +67,12 @@ final class VolumeAgent {
             reap()
             if polled[0].revents != 0 { accept() }
             guard monotonicMilliseconds() >= looksAt else { continue }
-            looksAt = monotonicMilliseconds() + VolumeAgent.lookMilliseconds
+            looksAt = monotonicMilliseconds() + HostAgent.lookMilliseconds
             _ = socket?.launch.news()
             // The host has left its domain.
             if socket != nil, ImageHost.ownName(paths) != host { return }
-            do { try look() } catch { VolumeAgent.log("volumes", error) }
-            if isAlert || socket == nil && !host.isEmpty { looksAt -= VolumeAgent.lookMilliseconds * 3 / 4 }
+            do { try look() } catch { HostAgent.log("volumes", error) }
+            if isAlert || socket == nil && !host.isEmpty { looksAt -= HostAgent.lookMilliseconds * 3 / 4 }
         }
     }
 
@@ -83,8 +83,8 @@ final class VolumeAgent {
         guard connection >= 0 else { return }
         defer { close(connection) }
         _ = fcntl(connection, F_SETFD, FD_CLOEXEC)
-        guard connections.count < VolumeAgent.connectionsMaximum else { return }
-        if let child = fork("a call about volumes", { try VolumeRequests.serve(connection, paths) }) {
+        guard connections.count < HostAgent.connectionsMaximum else { return }
+        if let child = fork("a call of another host", { try VolumeRequests.serve(connection, paths) }) {
             connections.insert(child)
         }
     }
@@ -95,7 +95,7 @@ final class VolumeAgent {
         mesh_set_parent_death_signal(SIGKILL)
         for descriptor in descriptors { close(descriptor) }
         do { try body() } catch {
-            VolumeAgent.log(subject, error)
+            HostAgent.log(subject, error)
             _exit(1)
         }
         _exit(0)
@@ -107,7 +107,7 @@ final class VolumeAgent {
         if let job = jobs[name], job.process != nil || now < job.due { return }
         jobs[name] = Job(
             process: fork(name, body),
-            due: now + VolumeAgent.renewalMilliseconds - VolumeAgent.lookMilliseconds, retry: retry)
+            due: now + HostAgent.renewalMilliseconds - HostAgent.lookMilliseconds, retry: retry)
     }
 
     private func reap() {
@@ -135,7 +135,7 @@ final class VolumeAgent {
         let own = ImageHost.ownName(paths)
         for group in known where group.home.isEmpty || group.home == own {
             guard let backup = ScheduledBackup(group, paths), backup.isDue else { continue }
-            start(backup.name, retry: VolumeAgent.backupRetryMilliseconds) { try backup.run(isForced: false) }
+            start(backup.name, retry: HostAgent.backupRetryMilliseconds) { try backup.run(isForced: false) }
         }
         for group in known where socket != nil && BackupKey.isMissing(for: group, paths) {
             start("the key of \(group.title)") { try BackupKey.needed(for: group, paths) }
@@ -144,7 +144,7 @@ final class VolumeAgent {
         guard let domain = DomainHosts.ofVolumes(paths), let own else { return }
         let hosts = try domain.all()
         try takeOver(known.filter { !$0.home.isEmpty }, hosts, domain)
-        if socket == nil, hosts.count > 1 { socket = try VolumeSocket(listeningAs: own, paths) }
+        if socket == nil, hosts.count > 1 { socket = try HostSocket(listeningAs: own, paths) }
         try look(at: known.filter { !$0.home.isEmpty }, hosts)
     }
 
@@ -160,8 +160,8 @@ final class VolumeAgent {
             let since = before[takeover.title] ?? now
             takeovers[takeover.title] = since
             guard now - since >= takeover.waitMilliseconds else { continue }
-            start(takeover.title, retry: VolumeAgent.lookMilliseconds) {
-                if let line = try takeover.carryOut(paths) { VolumeAgent.log(line) }
+            start(takeover.title, retry: HostAgent.lookMilliseconds) {
+                if let line = try takeover.carryOut(paths) { HostAgent.log(line) }
             }
         }
     }
@@ -225,12 +225,12 @@ final class VolumeAgent {
     }
 }
 
-/// The processes that copy volumes, which are no verbs of the command's own.
-enum VolumeProcesses {
+/// The agent and its processes, which are no verbs of the command's own.
+enum AgentProcesses {
     static func runIfNamed(_ words: [String]) {
         switch words.first {
-        case VolumeAgent.verb: VolumeAgent.run()
-        case VolumeSocket.verb: VolumeSocket.run(isCaller: words.count > 1)
+        case HostAgent.verb: HostAgent.run()
+        case HostSocket.verb: HostSocket.run(isCaller: words.count > 1)
         case SnapshotWorker.verb: SnapshotWorker.run(Array(words.dropFirst()))
         default: return
         }

@@ -1,9 +1,9 @@
-// What hosts say to each other over a `VolumeLink`. A request names one volume, and means all that share a service with it.
+// What hosts say to each other over a `HostLink`. A request about a volume means all that share a service with it.
 
 import Placement
 import Primitives
 
-enum VolumeMessage: Equatable {
+enum HostMessage: Equatable {
     /// A home has a new snapshot, whose index has this hash. The answer is `done` or `more`; then the index follows, `blocks`
     /// asks for some of its blocks, and each of them is a message of its own.
     case offer(VolumeRecord, digest: [UInt8], processor: String)
@@ -93,7 +93,7 @@ enum VolumeMessage: Equatable {
         case (.unsigned(90), .bytes(let bytes), _, _): self = .query(bytes)
         case (.unsigned(20), _, _, _): self = .done
         case (.unsigned(21), _, _, _): self = .more
-        case (.unsigned(22), .array(let files), _, _): self = .blocks(try files.map(VolumeMessage.numbers))
+        case (.unsigned(22), .array(let files), _, _): self = .blocks(try files.map(HostMessage.numbers))
         case (.unsigned(23), let hosts, .unsigned(let time), .unsigned(let pause)):
             self = .renewed(hosts: try VolumeRecord.texts(hosts), time: time, pauseMilliseconds: pause)
         case (.unsigned(24), .text(let what), .text(let fix), _): self = .refused(what: what, fix: fix)

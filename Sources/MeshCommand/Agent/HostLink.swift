@@ -1,4 +1,4 @@
-// A connection between two hosts about volumes, on which each knows what the other one may run and operate.
+// A connection between two hosts, on which each knows what the other one may run and operate.
 //
 // Theory of operation
 //
@@ -12,13 +12,13 @@ import Primitives
 import SidecarProtocol
 
 /// The other end of a link, as its certificates describe it.
-struct VolumePeer {
+struct HostPeer {
     let host: String
     let runs: [IdentityPattern]
     var operates: [IdentityPattern] = []
 
-    func mayRun(_ workloads: [String]) -> Bool { VolumePeer.covers(runs, workloads) }
-    func mayOperate(_ workloads: [String]) -> Bool { VolumePeer.covers(operates, workloads) }
+    func mayRun(_ workloads: [String]) -> Bool { HostPeer.covers(runs, workloads) }
+    func mayOperate(_ workloads: [String]) -> Bool { HostPeer.covers(operates, workloads) }
 
     private static func covers(_ patterns: [IdentityPattern], _ workloads: [String]) -> Bool {
         !workloads.isEmpty
@@ -39,7 +39,7 @@ struct VolumePeer {
     }
 }
 
-final class VolumeLink {
+final class HostLink {
     private static let pattern = HandshakePattern(name: "NN", messages: [[.e], [.e, .ee]])
     private static let recordBytes = 60_000
     /// For one step of the other side, which may copy or sync a whole volume meanwhile.
@@ -47,15 +47,15 @@ final class VolumeLink {
     static let silenceSeconds = 20
 
     private(set) var stream: FrameStream
-    private(set) var peer: VolumePeer!
+    private(set) var peer: HostPeer!
     private var transport: NoiseTransport
-    private var socket: VolumeSocket?
+    private var socket: HostSocket?
     private let isCaller: Bool
     /// The peer's issuer's, then its operator's key's.
     private var proved: [Certificate] = []
 
     convenience init(to host: String, _ paths: MeshPaths) throws {
-        let socket = try VolumeSocket(calling: [host], paths)
+        let socket = try HostSocket(calling: [host], paths)
         try self.init(try socket.dial(host), to: host, paths)
         self.socket = socket
     }
@@ -75,9 +75,9 @@ final class VolumeLink {
         var on: Int32 = 1
         setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
         stream = FrameStream(descriptor: descriptor)
-        stream.setPatience(seconds: VolumeLink.silenceSeconds)
+        stream.setPatience(seconds: HostLink.silenceSeconds)
         var state = HandshakeState(
-            pattern: VolumeLink.pattern, initiator: isCaller, prologue: Array("mesh/1 volumes".utf8), s: nil,
+            pattern: HostLink.pattern, initiator: isCaller, prologue: Array("mesh/1 volumes".utf8), s: nil,
             e: X25519KeyPair(secret: try KeyFiles.random()), rs: nil)
         while !state.isComplete {
             if state.isOurTurn {
@@ -104,8 +104,8 @@ final class VolumeLink {
         var proofs = [proof(issuer, SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile)))]
         if isCaller, let key = try OperatorKey.own(paths) { proofs.append(proof(key.certificate, key.key)) }
         try send(CBOR.array(proofs).encoded())
-        proved = VolumeLink.certificates(
-            in: try receive(atMost: VolumeLink.recordBytes),
+        proved = HostLink.certificates(
+            in: try receive(atMost: HostLink.recordBytes),
             signing: transport.handshakeHash + [isCaller ? 0 : 1])
         try checkPeer(paths)
         // A transfer from a lost home must not keep the copy locked when a takeover needs it.
@@ -119,7 +119,7 @@ final class VolumeLink {
     func checkPeer(_ paths: MeshPaths) throws {
         let revoked = HeldPolicy.revokedKeyIDs(paths)
         guard let bundle = try TrustFiles(paths)?.bundle, let first = proved.first,
-            var other = VolumePeer(issuer: first, bundle, revoked: revoked, at: KeyFiles.now())
+            var other = HostPeer(issuer: first, bundle, revoked: revoked, at: KeyFiles.now())
         else { throw Complaint("it has no valid certificate of this domain", fix: "see mesh hosts") }
         for key in proved.dropFirst() where OperatorKey.objection(key, key.signingKey, bundle, revoked) == nil
         {
@@ -148,8 +148,8 @@ final class VolumeLink {
 
     /// In records, of which the last one is shorter than the others.
     func send(_ message: [UInt8]) throws {
-        for start in stride(from: 0, through: message.count, by: VolumeLink.recordBytes) {
-            let count = min(VolumeLink.recordBytes, message.count - start)
+        for start in stride(from: 0, through: message.count, by: HostLink.recordBytes) {
+            let count = min(HostLink.recordBytes, message.count - start)
             let sealed = try [UInt8](unsafeUninitializedCapacity: count + AEAD.tagByteCount) { out, filled in
                 try message.withUnsafeBytes { [out] bytes in
                     try transport.send.seal(
@@ -165,25 +165,25 @@ final class VolumeLink {
     func receive(atMost limit: Int) throws -> [UInt8] {
         var message: [UInt8] = []
         while true {
-            var record = try stream.receive(atMost: VolumeLink.recordBytes + AEAD.tagByteCount)
+            var record = try stream.receive(atMost: HostLink.recordBytes + AEAD.tagByteCount)
             guard record.count >= AEAD.tagByteCount, message.count + record.count - AEAD.tagByteCount <= limit
-            else { throw VolumeMessage.unexpected }
+            else { throw HostMessage.unexpected }
             try record.withUnsafeMutableBytes {
                 try transport.receive.open(ciphertext: UnsafeRawBufferPointer($0), into: $0)
             }
             record.removeLast(AEAD.tagByteCount)
             message += record
-            if record.count < VolumeLink.recordBytes { return message }
+            if record.count < HostLink.recordBytes { return message }
         }
     }
 
-    func send(_ message: VolumeMessage) throws { try send(message.encoded()) }
+    func send(_ message: HostMessage) throws { try send(message.encoded()) }
 
     /// Throws the other side's refusal.
-    func answer(within seconds: Int = workSeconds) throws -> VolumeMessage {
+    func answer(within seconds: Int = workSeconds) throws -> HostMessage {
         stream.setPatience(seconds: seconds)
-        defer { stream.setPatience(seconds: 3 * VolumeLink.silenceSeconds) }
-        guard let message = try? VolumeMessage(canonical: try receive(atMost: SnapshotIndex.bytesMaximum))
+        defer { stream.setPatience(seconds: 3 * HostLink.silenceSeconds) }
+        guard let message = try? HostMessage(canonical: try receive(atMost: SnapshotIndex.bytesMaximum))
         else {
             throw Complaint("the connection broke off", fix: "see mesh hosts")
         }
@@ -192,13 +192,13 @@ final class VolumeLink {
     }
 
     func answerBytes(within seconds: Int) throws -> [UInt8] {
-        guard case .bytes(let bytes) = try answer(within: seconds) else { throw VolumeMessage.unexpected }
+        guard case .bytes(let bytes) = try answer(within: seconds) else { throw HostMessage.unexpected }
         return bytes
     }
 
     /// Sends a request, and waits until it is done.
     @discardableResult
-    func ask(_ request: VolumeMessage) throws -> VolumeMessage {
+    func ask(_ request: HostMessage) throws -> HostMessage {
         try send(request)
         return try answer()
     }
