@@ -91,7 +91,8 @@ struct OwnNetworkTests {
                 "client", calls: ["server"], environment: Self.unpinned, command: mesh.python("ask", ask))
             #expect(client.output == "50000\n50000\nrefused\n", "\(client)")
             let why = try await mesh.host("mesh", "why")
-            #expect(why.output.contains("--serve 50101/udp"), "\(why)")
+            // The kernel may have chosen so high a port.
+            #expect(why.output.contains("server.mesh:50101") && why.output.contains("--serve any"), "\(why)")
         }
     }
 
