@@ -36,7 +36,7 @@ DAEMONS = [
     served("rabbitmq-server", "messages",
            "setpriv --reuid rabbitmq --regid rabbitmq --init-groups --reset-env /usr/lib/rabbitmq/bin/rabbitmq-server",
            question("amqp"), "hello", "echo 'loopback_users = none' >>/etc/rabbitmq/rabbitmq.conf"),
-    served("nats-server", "messages", "nats-server", question("nats") + " | grep -v ^INFO", "hello"),
+    served("nats-server", "messages", "nats-server", question("nats") + " | grep -v ^INFO", "MSG greeting 1 5"),
     served("etcd", "database", "etcd",
            "export ETCDCTL_API=3 ETCDCTL_ENDPOINTS=server.mesh:2379; etcdctl put greeting hello && etcdctl get greeting",
            "hello"),

@@ -1,5 +1,6 @@
 // This host's part in what its domain's hosts decide together, when it changes its domain.
 
+import Glibc
 import SidecarProtocol
 
 enum DomainPart {
@@ -8,6 +9,19 @@ enum DomainPart {
         let names = [WorkloadName.domainStore] + (try ImageHost.kept(runner))
         for name in names { _ = try runner.ask(.forget(name)) }
         try DomainHosts(own: runner).waitUntilEnded(names)
+        try endCarriers(runner.paths)
+    }
+
+    /// The agent ends with its workload, and has none in a host that takes no part.
+    private static func endCarriers(_ paths: MeshPaths) throws(Complaint) {
+        for _ in 0..<200 {
+            let carriers = try Instance.all(in: paths).filter { HostSocket.isCarrier($0.workload) }
+            guard !carriers.isEmpty else { return }
+            for launcher in carriers.compactMap({ $0.report["launcher_pid"].integer }) where launcher > 1 {
+                kill(pid_t(clamping: launcher), SIGTERM)
+            }
+            usleep(100_000)
+        }
     }
 
     /// Where the host may run something of others. It joins without, too.
