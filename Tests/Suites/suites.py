@@ -130,6 +130,8 @@ class Commands:
     def run(self, cache, server, long):
         command = ["python3", f"{ROOT}/Tests/StateProbe/compare.py", "--server", f"{server.host}:{server.port}",
                    "--redis", cache.program("redis-server"), "--commands", "300000" if long else "20000"]
+        # The long form tries others each time.
+        command += [] if long else ["--seed", "1"]
         output, code = server.run(command, 900)
         result = Result(output)
         if code == 0:
