@@ -37,7 +37,7 @@ struct OtherEnds {
             name == PolicySubject.outside?.workload.description
         }
         defer { warning = view.warning }
-        return try view.gather(HostQuery(kind: .ends, details: .object(["names": .list([.text(name)])]))).map(
+        return try view.gather(HostQuery(kind: .ends, name: name)).map(
             \.report)
     }
 

@@ -23,10 +23,10 @@ struct HostReports {
                 "text": .text(Status.text(found, host, isDetailed: query.name != nil)),
             ])
         case .ends:
-            let names = query.details["names"].list.compactMap(\.text)
-            let found = try instances(nil).filter { names.contains(where: $0.isCalled) }
+            let name = query.name ?? ""
+            let found = try instances(nil).filter { $0.isCalled(name) }
             return .object([
-                "ends": .list(Explain.told(by: found)), "ended": .list(lastRights(of: names.first ?? "")),
+                "ends": .list(Explain.told(by: found)), "ended": .list(lastRights(of: name)),
             ])
         case .logs, .watch, .top, .exec, .run, .upgrade: throw HostMessage.unexpected
         }
@@ -37,14 +37,16 @@ struct HostReports {
         covers(workload) && (named || !HostSocket.isCarrier(workload))
     }
 
-    private func instances(_ name: String?, withCarriers: Bool = false) throws(Complaint) -> [Instance] {
-        try Instance.all(in: paths).filter {
+    private func instances(_ name: String?, among all: [Instance]? = nil, withCarriers: Bool = false)
+        throws(Complaint) -> [Instance]
+    {
+        try (all ?? Instance.all(in: paths)).filter {
             isShown($0.workload, named: withCarriers || name != nil) && name.map($0.isCalled) ?? true
         }
     }
 
-    func records(_ name: String?) -> [KeptRecords] {
-        KeptRecords.all(in: paths).filter {
+    func records(_ name: String?, among all: [KeptRecords]? = nil) -> [KeptRecords] {
+        (all ?? KeptRecords.all(in: paths)).filter {
             isShown($0.workload, named: name != nil) && name.map($0.isCalled) ?? true
         }
     }
@@ -88,17 +90,20 @@ struct HostReports {
     // MARK: Refusals
 
     private func refusals(of name: String?) throws(Complaint) -> JSON {
-        let (files, instances) = (records(name), try instances(name))
+        let (kept, running) = (KeptRecords.all(in: paths), try Instance.all(in: paths))
+        let (files, instances) = (records(name, among: kept), try instances(name, among: running))
         var refusals = RefusalList()
         for file in files {
             for flow in file.tail(bytes: HostReports.tailBytes) { refusals.add(flow, from: file) }
         }
         if let name {
-            for file in records(nil).filter({ !$0.isCalled(name) }).prefix(HostReports.callersMaximum) {
+            for file in records(nil, among: kept).filter({ !$0.isCalled(name) }).prefix(
+                HostReports.callersMaximum)
+            {
                 refusals.add(callsTo: name, from: file, bytes: HostReports.tailBytes / 8)
             }
         }
-        for instance in try self.instances(nil) { refusals.count(instance) }
+        for instance in try self.instances(nil, among: running) { refusals.count(instance) }
         return .object([
             "known": .bool(!files.isEmpty || !instances.isEmpty),
             "refusals": .list(refusals.all.prefix(2_000).map(\.report)),
