@@ -40,7 +40,8 @@ struct HostReports {
     private func instances(_ name: String?, among all: [Instance]? = nil, withCarriers: Bool = false)
         throws(Complaint) -> [Instance]
     {
-        try (all ?? Instance.all(in: paths)).filter {
+        let instances = if let all { all } else { try Instance.all(in: paths) }
+        return instances.filter {
             isShown($0.workload, named: withCarriers || name != nil) && name.map($0.isCalled) ?? true
         }
     }
