@@ -15,7 +15,7 @@ struct NamedTestTests {
         }
     }
 
-    @Test("exist, by file and name", arguments: ["SECURITY.md", "docs/NIST-800-207.md"])
+    @Test("exist, by file and name", arguments: ["Tests/THREATS.md", "docs/NIST-800-207.md"])
     func exist(path: String) throws {
         let text = try #require(SourceTree.text(of: path))
         let references = Self.references(in: text[...])
@@ -37,14 +37,12 @@ struct NamedTestTests {
         let text = try #require(SourceTree.text(of: "SECURITY.md"))
         let rows = text.matches(of: /(?m)^\| \*\*([^*]+)\*\*/).map { String($0.output.1) }
         #expect(rows.count > 15)
-        let held = try #require(text.range(of: "## What holds it"))
-        let end = text[held.upperBound...].range(of: "\n## ")?.lowerBound ?? text.endIndex
+        let list = try #require(SourceTree.text(of: "Tests/THREATS.md"))
         var tests: [String: Int] = [:]
-        for part in text[held.upperBound..<end].components(separatedBy: "\n**").dropFirst() {
-            let title = part.prefix { $0 != "*" }
-            tests[String(title)] = Self.references(in: part[...]).count
+        for section in list.components(separatedBy: "\n## ").dropFirst() {
+            tests[String(section.prefix { $0 != "\n" })] = Self.references(in: section[...]).count
         }
-        for row in rows { #expect((tests[row] ?? 0) > 0, "no test is named for: \(row)") }
+        for row in rows { #expect((tests[row] ?? 0) > 0, "Tests/THREATS.md names no test for: \(row)") }
         for title in tests.keys { #expect(rows.contains(title), "no row of the threat model: \(title)") }
     }
 
