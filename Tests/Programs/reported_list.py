@@ -38,7 +38,7 @@ REPORTED = [
     served("postgresql, pg_basebackup", "cluster", f"{POSTGRES}/postgres -D data -h '*'",
            "rm -rf copy; pg_basebackup -h server.mesh -U postgres -c fast -N -D copy && cat copy/PG_VERSION", "15", CLUSTER),
     # The second one refuses: on the host by the first one's process id, behind mesh by its shared memory.
-    Program("postgresql, twice on one folder", "database",
+    Program("postgresql, twice on one directory", "database",
             f"$L {POSTGRES}/postgres -D data >log 2>&1 & until grep -q 'ready to accept' log; do sleep 0.1; done\n"
             f"$L {POSTGRES}/postgres -D data -p 5433 2>second; echo $?; grep -o FATAL second; kill $!; wait $!", "1\nFATAL",
             prepare=CLUSTER + ": >log"),

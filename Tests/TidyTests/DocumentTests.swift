@@ -60,13 +60,36 @@ struct DocumentTests {
         }
     }
 
-    @Test("each page that a comment names is there")
+    @Test("a link to a section names one of that page's headings")
+    func sectionsResolve() {
+        let pages = SourceTree.files.filter { $0.path.hasSuffix(".md") }
+        for file in pages {
+            let text = file.lines.filter { $0.utf8.dropFirst().contains(UInt8(ascii: "#")) }.joined()
+            for link in text.matches(of: /\]\((?:[.a-z]+\/)*([A-Z0-9-]+\.md)?#([^)]+)\)/) {
+                let page = link.output.1.map { name in pages.first { $0.parts.last == String(name) } } ?? file
+                let anchors = (page?.lines ?? []).filter { $0.hasPrefix("#") }.map { heading in
+                    heading.drop { $0 == "#" || $0 == " " }.lowercased().replacing(" ", with: "-")
+                        .filter { $0.isLetter || $0.isNumber || $0 == "-" }
+                }
+                #expect(anchors.contains(String(link.output.2)), "\(file.path): \(link.output.0)")
+            }
+        }
+    }
+
+    @Test("the README has at most 110 lines, and the architecture 200")
+    func overviewsAreShort() {
+        for (path, limit) in [("README.md", 110), ("docs/ARCHITECTURE.md", 200)] {
+            #expect(SourceTree.files.contains { $0.path == path && $0.lineCount <= limit }, "\(path)")
+        }
+    }
+
+    @Test("each page that a comment or a message names is there")
     func commentsNamePages() {
         let pages = Set(SourceTree.files.map(\.path).filter { $0.hasSuffix(".md") })
         for file in SourceTree.swift where !file.path.hasPrefix("Tests/") {
             for (index, line) in file.lines.enumerated() {
-                guard let comment = line.firstRange(of: "//") else { continue }
-                for name in line[comment.lowerBound...].matches(of: /[A-Za-z0-9_\/.-]+\.md\b/).map(\.output) {
+                guard line.contains(".md") else { continue }
+                for name in line.matches(of: /[A-Za-z0-9_\/.-]+\.md\b/).map(\.output) {
                     let isThere = pages.contains { $0 == name || $0.hasSuffix("/" + name) }
                     #expect(isThere, "\(file.path):\(index + 1): there is no \(name)")
                 }
