@@ -24,6 +24,10 @@ package enum MeshProcess {
         HostUpgrade.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         AgentProcesses.runIfNamed(Array(CommandLine.arguments.dropFirst()))
         do {
+            if let list = CommandList.text(for: Array(CommandLine.arguments.dropFirst())) {
+                try StandardOutput.write(Array(list.utf8))
+                exit(0)
+            }
             if let complaint = WrongVerb.complaint(CommandLine.arguments.dropFirst()) { throw complaint }
             var command = try Mesh.parseAsRoot()
             try command.run()
@@ -47,21 +51,22 @@ package enum MeshProcess {
 struct Mesh: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "mesh",
-        abstract: "See and steer the mesh of this host.",
+        abstract: "Run compose files and other programs on one machine or on several.",
         discussion: """
-            Exit codes: 0 done; 1 not so, or failed; 2 a config file is wrong; 64 wrong use of this command.
+            Exit codes: 0 done; 1 a negative result or a failure; 2 a config file is wrong;
+            64 wrong use of this command.
             """,
         version: MeshVersion.text,
+        // Each of them is named in `CommandList.overview`, too.
         subcommands: [
-            Apply.self, Plan.self, Ps.self, Exec.self, Run.self, Stop.self, Restart.self, Rm.self,
-            Rollback.self, ImageNoun.self, VolumeNoun.self, Status.self, Logs.self, Flows.self, Tap.self,
-            Trace.self, Edges.self, Page.self, SiteNoun.self,
-            RecordsNoun.self, History.self, AlertsNoun.self,
-            Whois.self, Why.self, Explain.self, Ping.self, Forward.self, Top.self, DrillNoun.self,
-            BundleVerb.self, Metrics.self, Check.self, Reload.self, Shutdown.self, PolicyNoun.self, Lock.self,
-            Unlock.self, Split.self, IdentityNoun.self, StateNoun.self, NodeNoun.self, Invite.self, Join.self,
-            HostsNoun.self, Cordon.self, Uncordon.self, Drain.self, Label.self, Upgrade.self, Trust.self,
-            Config.self,
-            Completion.self, Version.self,
-        ])
+            Plan.self, Apply.self, Ps.self, Status.self, Logs.self, Exec.self, Run.self, Stop.self,
+            Restart.self, Rm.self, Rollback.self, Why.self, Check.self, Invite.self, Join.self,
+            HostsNoun.self, PolicyNoun.self, StateNoun.self, ImageNoun.self, VolumeNoun.self,
+            Top.self, Page.self, History.self, AlertsNoun.self, Metrics.self, RecordsNoun.self,
+            BundleVerb.self, Version.self,
+            Flows.self, Edges.self, Explain.self, Ping.self, Forward.self, SiteNoun.self, Tap.self,
+            Trace.self, Whois.self, DrillNoun.self,
+            Upgrade.self, Config.self, Reload.self, Shutdown.self, Trust.self, IdentityNoun.self,
+            NodeNoun.self, Completion.self,
+        ] + CommandList.olderSpellings)
 }

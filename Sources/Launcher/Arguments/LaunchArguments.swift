@@ -39,6 +39,12 @@ package struct LaunchArguments: Equatable, Sendable {
                 command = Array(rest)
                 break
             }
+            // Word processors and chats turn two hyphens into a dash.
+            if let dash = word.unicodeScalars.first, (0x2010...0x2015).contains(dash.value) {
+                throw LaunchFailure(
+                    "\"\(word)\" begins with a typographic dash",
+                    fix: "type two hyphens: --\(word.drop { !$0.isASCII || $0 == "-" })")
+            }
             guard word.hasPrefix("-"), word != "-" else {
                 let isFile = word.hasSuffix(".yaml") || word.hasSuffix(".yml")
                 throw LaunchFailure(
@@ -72,12 +78,22 @@ package struct LaunchArguments: Equatable, Sendable {
         } else if name == "--config" {
             configurationFile = try value(of: name, parts, &rest)
         } else {
-            throw LaunchFailure(
-                "there is no option \(name)",
-                fix: name == "--version"
-                    ? "--version stands alone; a workload's version is --workload-version"
-                    : "see mesh-launch --help; a command's own options stand after --")
+            throw LaunchFailure("there is no option \(name)", fix: LaunchArguments.advice(on: name))
         }
+    }
+
+    /// People type the config file's keys (`--calls`), and the options of `docker run`.
+    private static func advice(on name: String) -> String {
+        if name == "--version" { return "--version stands alone; a workload's version is --workload-version" }
+        let key = ConfigurationKey.named(String(name.drop { $0 == "-" }))
+        let others = [
+            "-p": "--publish", "-e": "--env", "-v": "--volume", "-w": "--workdir", "-u": "--user",
+            "-f": "--config", "--file": "--config", "--port": "--serve", "--expose": "--serve",
+            "--allow": "--accept", "--link": "--call", "--memory": "--limit", "--cpus": "--limit",
+        ]
+        if let flag = others[name] ?? key?.flag?.name { return "did you mean \(flag)?" }
+        return key.map { "\($0.name) is a key of the config file alone; name one by --config" }
+            ?? "see mesh-launch --help; a command's own options stand after --"
     }
 
     /// What stands behind an equals sign, or else in the next word.

@@ -33,7 +33,7 @@ enum PolicyChecks {
         return .note(
             "policies", "several hold together, which were signed apart: \(signers.joined(separator: ", "))",
             fix:
-                "look whether the keys are right (mesh hosts --json); the next mesh lock, unlock or policy apply joins them"
+                "look whether the keys are right (mesh hosts --json); the next mesh policy lock, unlock or apply joins them"
         )
     }
 

@@ -18,7 +18,8 @@ struct Flows: Verb {
 
     @OptionGroup var subject: SubjectOptions
 
-    @Option(help: "With --ended: at most this many.") var last: Int = 100
+    @Option(name: [.customShort("n", allowingJoined: true), .long], help: "With --ended: at most this many.")
+    var last: Int = 100
 
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions

@@ -5,10 +5,11 @@ import SidecarProtocol
 struct HostsNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "hosts",
-        abstract: "See the hosts of the trust domain, make managers, remove a host, and back one up.",
+        abstract: "List, drain, label, back up and remove the hosts of the trust domain.",
+        discussion: "mesh invite and mesh join add a host, and mesh upgrade brings all to a new release.",
         subcommands: [
-            HostsList.self, HostsPromote.self, HostsRemove.self, HostsAccept.self, HostsBackup.self,
-            HostsRestore.self,
+            HostsList.self, Drain.self, Cordon.self, Uncordon.self, Label.self, HostsPromote.self,
+            HostsRemove.self, HostsAccept.self, HostsBackup.self, HostsRestore.self,
         ],
         defaultSubcommand: HostsList.self)
 }

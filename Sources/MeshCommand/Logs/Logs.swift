@@ -25,7 +25,7 @@ struct Logs: ParsableCommand {
     @Flag(name: .shortAndLong, help: "Go on as more comes, until the workload ends.") var follow = false
 
     @Option(
-        name: [.customShort("n"), .customLong("tail")],
+        name: [.customShort("n", allowingJoined: true), .customLong("tail"), .customLong("lines")],
         help: ArgumentHelp("Only the last lines of each workload.", valueName: "lines"))
     var last: Int?
 

@@ -18,7 +18,8 @@ struct Ping: Verb {
     @Option(help: "Ask only this workload: NAME, NAMESPACE/NAME or an instance's id.", completion: .workloads)
     var from: String?
 
-    @Option(help: "Round trips to measure.") var count: Int = 3
+    @Option(name: [.customShort("c", allowingJoined: true), .long], help: "Round trips to measure.")
+    var count: Int = 3
 
     @OptionGroup var options: ReportOptions
 

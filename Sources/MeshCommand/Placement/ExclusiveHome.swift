@@ -1,7 +1,7 @@
 // Where work runs that must never run twice: on one host, which its order names, so that no other takes it over by itself.
 //
 // What has volumes runs where their newest data lies, whether that host answers or not. Without that data it begins only by
-// `mesh drain HOST --off`, typed by a person who has read how old the other copy is (`LostHome`).
+// `mesh hosts drain HOST --off`, typed by a person who has read how old the other copy is (`LostHome`).
 
 import Glibc
 import Placement

@@ -1,4 +1,4 @@
-// What hosts are for: `mesh cordon`, `mesh drain`, `mesh uncordon` and `mesh label`.
+// What hosts are for: `mesh hosts cordon`, `mesh hosts drain`, `mesh hosts uncordon` and `mesh hosts label`.
 
 import ArgumentParser
 import Glibc
@@ -18,7 +18,7 @@ struct Cordon: Verb {
 
 struct Uncordon: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Have a host take work again, after mesh cordon or mesh drain.",
+        abstract: "Have a host take work again, after mesh hosts cordon or mesh hosts drain.",
         discussion: "Exit codes: 0 done; 1 there is no such host, or this one may not say so.")
 
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
@@ -111,7 +111,7 @@ struct Drain: Verb {
             }
             let advice =
                 try HostDuty.isAlive(host, hosts)
-                ? "" : Table.visible("If \(host) is off for good: mesh drain \(host) --off") + "\n"
+                ? "" : Table.visible("If \(host) is off for good: mesh hosts drain \(host) --off") + "\n"
             return try withOwnWork(
                 Answer(text: answer.text, exitCode: 1, warning: reasons.joined() + advice), hosts)
         }
@@ -159,7 +159,8 @@ struct Drain: Verb {
             return Answer(text: "\(facts)\n", exitCode: exitCode, warning: failures)
         }
         return Answer(
-            text: Table.visible("\(host): off; once it is back, mesh uncordon has it take work again") + "\n"
+            text: Table.visible("\(host): off; once it is back, mesh hosts uncordon has it take work again")
+                + "\n"
                 + begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined(),
             exitCode: exitCode, warning: failures)
     }

@@ -1,4 +1,4 @@
-// `mesh drain HOST --off` and `mesh hosts remove HOST`: what ran there alone begins elsewhere, as far as its data is there, or a person goes without it.
+// `mesh hosts drain HOST --off` and `mesh hosts remove HOST`: what ran there alone begins elsewhere, as far as its data is there, or a person goes without it.
 
 import Glibc
 import Placement
@@ -150,7 +150,7 @@ struct LostHome {
             return begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined()
         } catch {
             StandardError.write(
-                Table.visible("mesh: \(Complaint(error).what); try mesh drain \(host) --off") + "\n")
+                Table.visible("mesh: \(Complaint(error).what); try mesh hosts drain \(host) --off") + "\n")
             return ""
         }
     }

@@ -17,7 +17,7 @@ extension HostAnswer {
         case .refuses: "can't have it: \(refusal?.reason ?? "")"
         case .follows(let other, true): "could run it once it has ended on \(other)"
         case .follows(let other, false):
-            "waits for \(other), where it may still run (mesh drain \(other) --off)"
+            "waits for \(other), where it may still run (mesh hosts drain \(other) --off)"
         case .barred(let obstacle): "may not have it: \(obstacle.wording)"
         case .could: "could run it"
         }

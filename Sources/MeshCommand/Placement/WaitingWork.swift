@@ -69,7 +69,7 @@ struct WaitingWork {
                     "\(work.home) has no lease, since too few of its voters answer: not \(silent.joined(separator: ", "))",
                 advice: [
                     "it goes on once they are back, here or on the host that has taken over",
-                    "if they are off, say so of each, and it goes on without them: mesh drain \(first) --off",
+                    "if they are off, say so of each, and it goes on without them: mesh hosts drain \(first) --off",
                 ])
         }
     }
@@ -95,7 +95,7 @@ struct WaitingWork {
         }
         let gone = host == nil ? "is off" : "doesn't answer"
         let isMinority = !work.volumes.isEmpty && known.isMinorityAlive
-        let command = "mesh drain \(work.home) --off" + (isMinority ? " --yes" : "")
+        let command = "mesh hosts drain \(work.home) --off" + (isMinority ? " --yes" : "")
         guard !work.volumes.isEmpty else {
             reason = "it must never run twice, and was to run on \(work.home), which \(gone)"
             advice = ["if \(work.home) is off for good, this starts it elsewhere: \(command)"]
@@ -107,7 +107,8 @@ struct WaitingWork {
         reason =
             "its data is on \(work.home), which \(gone)"
             + (own.map { ", and \(copies.wording(of: $0))" } ?? "")
-        let comeback = host == nil ? "mesh uncordon \(work.home) has it go on there" : "it goes on there"
+        let comeback =
+            host == nil ? "mesh hosts uncordon \(work.home) has it go on there" : "it goes on there"
         var takeover: [String] = []
         if let group, let report = try TakeoverReport(group, hosts) {
             takeover = [report.isReady ? "another host takes over within seconds" : report.line]

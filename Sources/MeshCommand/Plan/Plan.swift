@@ -46,7 +46,7 @@ struct Plan: Verb {
         if !exclusive.isEmpty, DomainHosts.couldTakePart(options.place.paths) {
             text +=
                 Table.visible(
-                    "\nnote: \(exclusive.joined(separator: ", ")) must never run twice, and so stays on one host; only mesh drain"
+                    "\nnote: \(exclusive.joined(separator: ", ")) must never run twice, and so stays on one host; only mesh hosts drain"
                         + " moves it") + "\n"
         }
         let limits =

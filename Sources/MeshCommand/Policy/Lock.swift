@@ -54,7 +54,7 @@ struct Unlock: Verb {
             doesn't decide by it yet.
             """)
 
-    @Argument(help: "As it was given to mesh lock.", completion: .workloads) var identity: String
+    @Argument(help: "As it was given to mesh policy lock.", completion: .workloads) var identity: String
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {

@@ -15,7 +15,7 @@ struct CompiledPolicyFile {
     var channelRules: [PolicyRule] = []
     var revocations: [PolicyRevocation] = []
     var locks: [PolicyLock] = []
-    /// No key of a file: `mesh split` gives them.
+    /// No key of a file: `mesh policy split` gives them.
     var splits: [TrafficSplit] = []
     var freshnessKeys: [SigningPublicKey] = []
     /// The lines of `rules`, `channelRules` and `locks`, one each.

@@ -12,7 +12,8 @@ struct PolicyNoun: ParsableCommand {
             policy-key).
             """,
         subcommands: [
-            PolicyTest.self, PolicyDiff.self, PolicyApply.self, PolicyShow.self, PolicyBeacon.self,
+            PolicyTest.self, PolicyDiff.self, PolicyApply.self, PolicyShow.self, Lock.self, Unlock.self,
+            Split.self, PolicyBeacon.self,
         ])
 }
 

@@ -16,7 +16,7 @@ enum PolicyText {
                 + list("rules", (document.rules + document.channelRules).map(rule))
                 + list("revoke", document.revocations.map(revocation))
                 + list("locks", document.locks.map(lock))
-                + document.splits.map { "# mesh split \($0.workload) \($0.words)\n" }.joined()
+                + document.splits.map { "# mesh policy split \($0.workload) \($0.words)\n" }.joined()
     }
 
     private static func list(_ key: String, _ entries: [String]) -> String {

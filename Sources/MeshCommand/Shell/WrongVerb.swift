@@ -6,7 +6,7 @@ enum WrongVerb {
     /// Nil where the words name a verb, or an option stands before one.
     static func complaint(_ words: some Sequence<String>) -> Complaint? {
         var command: any ParsableCommand.Type = Mesh.self
-        var path = "mesh"
+        var path: [String] = []
         for word in words {
             let known = command.configuration.subcommands
             guard !known.isEmpty, !word.hasPrefix("-"), word != "help" else { return nil }
@@ -15,22 +15,44 @@ enum WrongVerb {
                     $0._commandName == word || $0.configuration.aliases.contains(word)
                 })
             else {
-                let fix = (path == "mesh" ? elsewhere[word] : nil) ?? nearest(word, among: known, after: path)
-                return Complaint("\"\(word)\" is no verb of \(path)", fix: fix, exitCode: 64)
+                let fix = (path.isEmpty ? elsewhere[word] : nil) ?? meant(by: word, after: path)
+                return Complaint("\"\(word)\" is no verb of \(text(path))", fix: fix, exitCode: 64)
             }
             command = next
-            path += " " + word
+            path.append(word)
         }
         return nil
     }
 
-    private static func nearest(
-        _ word: String, among known: [any ParsableCommand.Type], after path: String
-    ) -> String {
-        let names = known.map { $0._commandName }
-        return Spelling.nearest(to: word, among: names).map { "did you mean \(path) \($0)?" }
-            ?? "use one of: \(names.joined(separator: ", "))"
+    private static func text(_ words: [String]) -> String { (["mesh"] + words).joined(separator: " ") }
+
+    /// A verb of this group under another name, or a slip of the pen, or the same verb in other groups.
+    private static func meant(by word: String, after path: [String]) -> String {
+        let commands: [[String]] = CommandList.all().map(\.words)
+        let siblings = commands.filter { $0.dropLast() == path[...] }.compactMap(\.last)
+        let others = commands.filter { $0.last == word }
+        if let synonym = synonyms[word]?.first(where: siblings.contains) {
+            return "did you mean \(text(path + [synonym]))?"
+        }
+        if !others.isEmpty, path.isEmpty || others.contains([word]) {
+            return "did you mean \(others.map(text).joined(separator: ", or "))?"
+        }
+        let moved = path.isEmpty ? CommandList.olderSpellings.map { $0._commandName } : []
+        if let near = Spelling.nearest(to: word, among: siblings + moved) {
+            let words = moved.contains(near) ? commands.first { $0.last == near } : nil
+            return "did you mean \(text(words ?? path + [near]))?"
+        }
+        return path.isEmpty ? "mesh --help lists them" : "use one of: \(siblings.joined(separator: ", "))"
     }
+
+    /// The verbs of a group that a word may stand for, the likeliest first.
+    private static let synonyms: [String: [String]] = [
+        "ls": ["list", "show", "status"], "get": ["list", "show", "status"], "list": ["show", "status"],
+        "show": ["list", "status"], "status": ["list", "show", "verify"], "inspect": ["list", "show"],
+        "rm": ["remove"], "rmi": ["remove"], "delete": ["remove"], "load": ["import"], "mv": ["move"],
+        "cp": ["copy"], "backup": ["export"], "restore": ["import"], "export": ["backup"],
+        "import": ["restore"], "check": ["test", "verify"], "validate": ["test", "check", "verify"],
+    ]
 
     /// What docker, kubectl and systemctl call it.
     private static let elsewhere: [String: String] = {
@@ -41,9 +63,30 @@ enum WrongVerb {
                 ["kill", "delete", "terminate"],
                 "use mesh stop NAME for what mesh apply keeps, mesh shutdown NAME for all else"
             ),
+            (
+                ["remove"],
+                "mesh rm NAME removes a workload; hosts, images and volumes go by mesh hosts remove and its like"
+            ),
+            (["pull"], "use mesh image pull NAME, or mesh apply --pull for all images of a compose file"),
+            (["build"], "mesh apply --build builds the images of a compose file"),
+            (["images"], "use mesh image list"),
+            (["rmi"], "use mesh image remove NAME"),
+            (["load"], "use mesh image import FILE"),
+            (["login"], "use mesh image pull --login USER NAME; logins of docker and podman hold, too"),
+            (["volumes"], "use mesh volume list"),
+            (["nodes", "machines"], "use mesh hosts"),
+            (["policies"], "use mesh policy show"),
+            (["services", "pods", "containers"], "use mesh ps"),
+            (["scale"], "change replicas or instances in the file, then mesh apply it"),
+            (["undo", "rollout"], "mesh apply changes a version, and mesh rollback NAME takes that back"),
+            (
+                ["validate", "diff"],
+                "mesh plan checks a file, and mesh apply --diff says what it would change"
+            ),
+            (["start"], "mesh restart NAME starts a stopped workload, and mesh apply FILE a new one"),
             (["down"], "use mesh rm FILE, with the file that was applied"),
             (["compose", "stack"], "use mesh apply, mesh plan and mesh rm with the compose file"),
-            (["up", "start", "create"], "use mesh apply FILE, or mesh-launch --name NAME -- COMMAND"),
+            (["up", "create", "deploy"], "use mesh apply FILE, or mesh-launch --name NAME -- COMMAND"),
             (
                 ["launch"],
                 "mesh-launch starts programs: mesh-launch --name NAME -- COMMAND"

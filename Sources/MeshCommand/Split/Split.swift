@@ -4,7 +4,7 @@ import SidecarProtocol
 
 struct Split: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Share the flows to a workload among its versions: mesh split web 1.4=95 2.0=5.",
+        abstract: "Share the flows to a workload among its versions: mesh policy split web 1.4=95 2.0=5.",
         discussion: """
             For all callers of the domain: it signs the policy in force anew, with the shares added (needs this host's \
             policy key). 2 is every version that begins so, such as 2.0 and 2.1.3. Shares are parts of their sum, \
@@ -90,6 +90,6 @@ enum SplitGrammar {
 }
 
 extension TrafficSplit {
-    /// As `mesh split` takes them.
+    /// As `mesh policy split` takes them.
     var words: String { shares.map { "\($0.version)=\($0.weight)" }.joined(separator: " ") }
 }

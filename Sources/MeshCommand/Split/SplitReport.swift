@@ -71,7 +71,7 @@ struct SplitReport {
         guard let split else {
             throw Complaint(
                 "\(name) has no shares: any of its instances takes any flow",
-                fix: "give some with mesh split \(name.name) 1.4=95 2.0=5")
+                fix: "give some with mesh policy split \(name.name) 1.4=95 2.0=5")
         }
         let place = VersionShares(split)
         func seen(_ index: Int) -> Int {

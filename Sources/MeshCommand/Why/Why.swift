@@ -19,7 +19,8 @@ struct Why: Verb {
         completion: .workloads)
     var workload: String?
 
-    @Option(help: "At most this many.") var last: Int = 10
+    @Option(name: [.customShort("n", allowingJoined: true), .long], help: "At most this many.")
+    var last: Int = 10
 
     @OptionGroup var hosts: ViewOptions
     @OptionGroup var options: ReportOptions

@@ -23,7 +23,7 @@ struct OrderAuthor {
             user = "\(person.prefix(32)) as \(user)"
         }
         let verbs = words("cmdline").dropFirst()
-        let isNoun = ["hosts", "image", "volume", "trust"].contains(verbs.first)
+        let isNoun = ["hosts", "policy", "image", "volume", "trust"].contains(verbs.first)
         command = (["mesh"] + verbs.prefix(isNoun ? 2 : 1).map { String($0.prefix(32)) }).joined(
             separator: " ")
     }

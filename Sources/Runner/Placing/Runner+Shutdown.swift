@@ -1,4 +1,4 @@
-// A host that is shut down in the ordinary way hands its work over first, as after `mesh drain`. It takes work again once it is
+// A host that is shut down in the ordinary way hands its work over first, as after `mesh hosts drain`. It takes work again once it is
 // back. Workloads that only this host can run end with it.
 
 import Placement

@@ -134,7 +134,7 @@ extension ConfigurationKey {
         ConfigurationKey(
             name: "available", form: .pairs, change: .ofKeeping, flag: nil, example: "2",
             explanation: """
-                How many instances stay ready while others are changed, or moved by `mesh drain`: `2`, `50%`, or `{missing: 1}` for \
+                How many instances stay ready while others are changed, or moved by `mesh hosts drain`: `2`, `50%`, or `{missing: 1}` for \
                 all but one. Workloads with the same `group` are counted together: `{missing: 1, group: db}`.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
@@ -168,7 +168,7 @@ extension ConfigurationKey {
         .single(
             "exclusive", \.place.isExclusive, .ofKeeping, example: "true",
             """
-            Whether it must never run twice, not for a moment either: it then stays on one host until `mesh drain`. What has \
+            Whether it must never run twice, not for a moment either: it then stays on one host until `mesh hosts drain`. What has \
             a named volume does so by itself.
             """,
             value: { .text($0 ? "true" : "false") },

@@ -41,7 +41,7 @@ extension ConfigurationKey {
         .single(
             "version", \.version, .fixed, Flag("--workload-version", "TEXT", "its version"), example: "1.4.2",
             """
-            The workload's version, as `mesh split`, policies, records and metrics name it. Without it, it is the tag of its \
+            The workload's version, as `mesh policy split`, policies, records and metrics name it. Without it, it is the tag of its \
             image: 1.4 for `web:1.4`.
             """, value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.version(text) }),

@@ -187,7 +187,7 @@ package struct NodeConfigurationKey: Sendable {
             name: "zone", place: \.zone, example: "eu-west-1a",
             explanation: """
                 Where this host stands: a building, a provider's zone. Callers prefer instances of their own zone to those \
-                of others. Without this line it is what `mesh label HOST zone=eu-west-1a` says.
+                of others. Without this line it is what `mesh hosts label HOST zone=eu-west-1a` says.
                 """,
             read: { (text) throws(ConfigurationError) in try Zone(parsing: text).name }),
     ]

@@ -3,7 +3,7 @@
 import Primitives
 
 extension WorkloadConfiguration {
-    /// As certificates have it, and so policies, records, metrics and `mesh split`.
+    /// As certificates have it, and so policies, records, metrics and `mesh policy split`.
     package var statedVersion: String {
         guard version == WorkloadConfiguration.noVersion, let image = images.first,
             let tag = (try? ImageName(parsing: image.name))?.tag, tag != "latest",

@@ -119,7 +119,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             // The rule may be a peer's text.
             let text = String(words[3].prefix { $0 != ":" })
             let pattern = try? IdentityPattern(parsing: text, namespace: to.namespace, trustDomain: nil)
-            return pattern.map { "end the lock by mesh unlock '\($0)'" }
+            return pattern.map { "end the lock by mesh policy unlock '\($0)'" }
         }
         if words[2].hasPrefix("deny[") {
             return "no line of a config allows it; change that rule of the policy, and run mesh policy apply"

@@ -71,7 +71,7 @@ enum ManifestPage {
         .persistentVolumeClaim: "a volume that mesh keeps",
         .namespace: "its labels, for policies",
         .networkPolicy: "`accepts`, `calls` and `egress` of whom it selects",
-        .podDisruptionBudget: "how many instances `mesh drain` and changes leave ready",
+        .podDisruptionBudget: "how many instances `mesh hosts drain` and changes leave ready",
         .horizontalPodAutoscaler: "as many instances as their work takes",
     ]
 

@@ -74,6 +74,12 @@ struct LaunchArgumentsTests {
                 "\"web.yaml\" isn't an option; name a config file by --config, as in: mesh-launch --config web.yaml"
             ),
             ("nginx", "\"nginx\" isn't an option; put the command after --, as in: mesh-launch -- nginx"),
+            ("--calls web", "there is no option --calls; did you mean --call?"),
+            ("--accepts=web", "there is no option --accepts; did you mean --accept?"),
+            ("--serves 80", "there is no option --serves; did you mean --serve?"),
+            ("-p 80:80", "there is no option -p; did you mean --publish?"),
+            ("--health none", "there is no option --health; health is a key of the config file alone"),
+            ("—name web", "\"—name\" begins with a typographic dash; type two hyphens: --name"),
             ("--bogus 1", "there is no option --bogus"),
             ("--version 2 -- x", "a workload's version is --workload-version"),
             ("--name", "--name has no value"), ("--name -- x", "--name has no value"),

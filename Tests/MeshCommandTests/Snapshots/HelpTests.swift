@@ -5,16 +5,15 @@ import Testing
 @testable import MeshCommand
 
 @Suite struct HelpTests {
-    /// The command and everything below it, in the order that help lists them.
-    private static func commands(_ command: any ParsableCommand.Type) -> [any ParsableCommand.Type] {
-        [command] + command.configuration.subcommands.flatMap(commands)
-    }
+    private static var commands: [any ParsableCommand.Type] { CommandList.all().map(\.command) }
 
     @Test("help is what its snapshot says; MESH_UPDATE_SNAPSHOTS=1 writes it anew")
     func snapshot() throws {
-        let text = HelpTests.commands(Mesh.self).map { command in
-            "=== \(command)\n" + Mesh.helpMessage(for: command, columns: 100) + "\n"
-        }.joined(separator: "\n")
+        let lists = [["--help"], ["help", "all"]].map {
+            "=== mesh \($0.joined(separator: " "))\n" + (CommandList.text(for: $0) ?? "")
+        }
+        let helps = HelpTests.commands.map { "=== \($0)\n" + Mesh.helpMessage(for: $0, columns: 100) + "\n" }
+        let text = (lists + helps).joined(separator: "\n")
         let file = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appending(path: "help.txt")
         if ProcessInfo.processInfo.environment["MESH_UPDATE_SNAPSHOTS"] != nil {
             try Data(text.utf8).write(to: file)
@@ -24,9 +23,34 @@ import Testing
             text == expected, "the help has changed; look at it, and run this with MESH_UPDATE_SNAPSHOTS=1")
     }
 
+    @Test("the first help fits a screen, and names every command outside of the groups")
+    func overview() {
+        let lines = CommandList.overview.split(separator: "\n", omittingEmptySubsequences: false).dropLast()
+        #expect(lines.count <= 24 && lines.allSatisfy { $0.count < 80 })
+        // The terms of a row stand before two blanks, or behind a topic.
+        let named = lines.filter { $0.hasPrefix("  ") }.flatMap { line in
+            let parts = line.dropFirst(2).split(separator: "  ")
+            return parts[parts[0].hasSuffix(":") ? 1 : 0].split { " ,".contains($0) }.map(String.init)
+        }
+        #expect(named == CommandList.all().filter { $0.words.count == 1 }.map { $0.words[0] })
+    }
+
+    @Test(
+        "a verb that has moved into a group is the same under its older spelling",
+        arguments: [
+            ("hosts", "cordon b"), ("hosts", "uncordon b"), ("hosts", "drain b --off --json"),
+            ("hosts", "label b disk=ssd"), ("policy", "lock web --ttl 1h"), ("policy", "unlock web"),
+            ("policy", "split web 1=95 2=5"),
+        ])
+    func olderSpelling(_ group: String, _ line: String) throws {
+        let words = line.split(separator: " ").map(String.init)
+        #expect("\(try Mesh.parseAsRoot(words))" == "\(try Mesh.parseAsRoot([group] + words))")
+        #expect(WrongVerb.complaint(words) == nil)
+    }
+
     @Test("every verb says its exit codes and offers JSON")
     func conventions() {
-        for command in HelpTests.commands(Mesh.self) where command.configuration.subcommands.isEmpty {
+        for command in HelpTests.commands where command.configuration.subcommands.isEmpty {
             let help = Mesh.helpMessage(for: command, columns: 100)
             // What compile and print write is a format already, and what exec and run write is their program's.
             if ["ConfigCompile", "ConfigCompileNode", "ConfigPrint", "Exec", "Run"].contains("\(command)") {
@@ -40,7 +64,7 @@ import Testing
     @Test("each shell's completion knows every verb", arguments: [CompletionShell.bash, .zsh, .fish])
     func completion(_ shell: CompletionShell) {
         let script = Mesh.completionScript(for: shell)
-        for command in HelpTests.commands(Mesh.self) {
+        for command in HelpTests.commands {
             #expect(script.contains(command._commandName), "\(command._commandName)")
         }
     }

@@ -16,6 +16,7 @@ import Testing
         "bash completes verbs, nouns and options by it",
         arguments: [
             ("mesh pi", ["ping"]), ("mesh records v", ["verify"]), ("mesh drill ", ["cut"]),
+            ("mesh hosts dr", ["drain"]), ("mesh drain --of", ["--off"]),
             ("mesh ping --js", ["--json"]), ("mesh completion f", ["fish"]),
         ])
     func bash(_ line: String, _ expected: [String]) throws {

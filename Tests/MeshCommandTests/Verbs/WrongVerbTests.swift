@@ -1,3 +1,4 @@
+import ArgumentParser
 import SidecarProtocol
 import Testing
 
@@ -10,12 +11,25 @@ import Testing
             ("ls", "mesh status"), ("log", "mesh logs"), ("port-forward", "mesh forward"),
             ("kill", "mesh shutdown"), ("launch", "mesh-launch"), ("attach", "mesh exec"),
             ("staus", "did you mean mesh status?"), ("policy tset", "did you mean mesh policy test?"),
+            ("remove", "mesh rm NAME"), ("pull", "mesh image pull"), ("build", "mesh apply --build"),
+            ("start", "mesh restart NAME"), ("policies", "mesh policy show"),
+            ("prune", "did you mean mesh image prune?"), ("drian", "did you mean mesh hosts drain?"),
+            ("backup", "mesh hosts backup, or mesh volume backup?"), ("hosts invite", "mean mesh invite?"),
+            ("volume ls", "mesh volume list?"), ("hosts rm", "mesh hosts remove?"),
+            ("state backup", "mesh state export?"), ("frobnicate", "mesh --help"),
             ("identity revok", "did you mean mesh identity revoke?"),
         ])
     func suggests(_ words: String, _ wanted: String) throws {
         let complaint = WrongVerb.complaint(words.split(separator: " ").map(String.init))
         #expect(complaint?.exitCode == 64)
         #expect(complaint?.fix.contains(wanted) == true, "\(complaint?.fix ?? "")")
+    }
+
+    @Test(
+        "a count is taken as tail and journalctl take it",
+        arguments: ["-n5", "-n=5", "--lines=5", "--tail=5"])
+    func counts(_ option: String) throws {
+        #expect((try Mesh.parseAsRoot(["logs", option, "web"]) as? Logs)?.last == 5)
     }
 
     @Test("right words, options and help are nobody's slip")

@@ -108,8 +108,8 @@ struct LostHostTests {
             }
             let off = try await succeed(a, "drain", "b", "--off")
             #expect(off.contains("default/lone waits: its data is on b, which is off"), "\(off)")
-            #expect(off.contains("mesh drain b --off --empty default/lone"), "\(off)")
-            let age = off.components(separatedBy: "mesh drain b --off --accept-age ").last?.prefix {
+            #expect(off.contains("mesh hosts drain b --off --empty default/lone"), "\(off)")
+            let age = off.components(separatedBy: "mesh hosts drain b --off --accept-age ").last?.prefix {
                 $0 != " "
             }
             let typed = try #require(age.map { String($0) })

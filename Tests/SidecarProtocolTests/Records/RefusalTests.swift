@@ -81,7 +81,7 @@ struct RefusalTests {
                 "add --serve 81 to web, or serves: [81] to the file of web; if it has no serves, its program didn't listen there"
             ),
             (Remedy.notRunning, 5432, "start web, with --name web --serve 5432 --accept client"),
-            ("policy 3 locks[0] default/web: a leak", 80, "end the lock by mesh unlock 'default/web'"),
+            ("policy 3 locks[0] default/web: a leak", 80, "end the lock by mesh policy unlock 'default/web'"),
         ])
     func remedies(_ rule: String, _ port: UInt16, _ wanted: String) {
         var refused = record("web.mesh", rule: rule)

@@ -55,7 +55,7 @@ enum BackupRestore {
             group.members.allSatisfy({ hosts.mayOperate($0.wish.workload) })
         else {
             return
-                "if \(group.home) is off, this starts \(group.title) from it: mesh drain \(group.home) --off"
+                "if \(group.home) is off, this starts \(group.title) from it: mesh hosts drain \(group.home) --off"
         }
         try group.rehome(on: own.host, hosts)
         return "\(group.title) begins with it on \(own.host)"

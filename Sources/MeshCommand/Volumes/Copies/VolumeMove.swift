@@ -162,7 +162,7 @@ struct GroupMove {
         try group.rehome(on: host, hosts)
     }
 
-    /// For `mesh drain`: moves each service with volumes to the best host that takes it, and says why any stays.
+    /// For `mesh hosts drain`: moves each service with volumes to the best host that takes it, and says why any stays.
     static func empty(_ host: String, _ hosts: DomainHosts) throws {
         for group in try hosts.groups() where hosts.scope == .domain && group.home == host {
             let all = try hosts.all()

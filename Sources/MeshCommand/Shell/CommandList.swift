@@ -1,0 +1,97 @@
+// The two lists of commands: the one screen of `mesh --help`, and the whole list of `mesh help all`.
+
+import ArgumentParser
+
+enum CommandList {
+    /// They belong to a group, and also answer without its name, as they did in 0.1.0.
+    static let olderSpellings: [any ParsableCommand.Type] = [
+        Cordon.self, Uncordon.self, Drain.self, Label.self, Lock.self, Unlock.self, Split.self,
+    ]
+
+    /// At most 24 lines of 80 columns.
+    static let overview = """
+        mesh runs compose files and other programs on one machine or on several.
+
+        EVERY DAY:
+          plan, apply         Check a compose file; run it and keep it running.
+          ps, status, logs    See the services, their health and their output.
+          exec, run           Run a command inside a service, or beside it.
+          stop, restart, rm   Stop, restart or remove services.
+          rollback            Go back to the version before the last apply.
+          why, check          See why a call was refused; test this machine.
+          invite, join        Add a machine.
+
+        GROUPS:
+          hosts               List, drain, label, back up and remove machines.
+          policy              Rule who may call whom on all machines; lock; split.
+          state               Back up, restore and repair the Redis-compatible store.
+          image               Pull, import, update and remove images.
+          volume              List, copy, move, back up and restore volumes.
+
+        MORE:
+          watching:  top page history alerts metrics records bundle version
+          network:   flows edges explain ping forward site tap trace whois drill
+          setup:     upgrade config reload shutdown trust identity node completion
+
+        mesh help COMMAND explains one command, and mesh help all lists all of them.
+
+        """
+
+    /// Every command in its present spelling, each group before its members.
+    static func all(below group: any ParsableCommand.Type = Mesh.self, named path: [String] = [])
+        -> [(words: [String], command: any ParsableCommand.Type)]
+    {
+        var found: [(words: [String], command: any ParsableCommand.Type)] = []
+        for command in group.configuration.subcommands {
+            if path.isEmpty, olderSpellings.contains(where: { $0 == command }) { continue }
+            let words = path + [command._commandName]
+            found += [(words, command)] + all(below: command, named: words)
+        }
+        return found
+    }
+
+    /// Nil unless the words ask for one of the two lists.
+    static func text(for words: [String]) -> String? {
+        switch words {
+        case [], ["help"], ["--help"], ["-h"]: overview
+        case ["help", "all"], ["help", "--all"], ["help", "-a"]: wholeList
+        default: nil
+        }
+    }
+
+    /// `Deploy/manual` reads it, so it has the headings and columns of every other help.
+    private static var wholeList: String {
+        let commands = all()
+        var text = """
+            OVERVIEW: \(Mesh.configuration.abstract)
+
+            \(Mesh.configuration.discussion)
+
+            USAGE: mesh <subcommand>
+
+            OPTIONS:
+            \(row("--version", "Show the version."))\(row("-h, --help", "Show the most common commands."))
+            SUBCOMMANDS:
+
+            """
+        for (words, command) in commands {
+            text += row(words.joined(separator: " "), command.configuration.abstract)
+        }
+        text += "\nOLDER SPELLINGS:\n"
+        for (words, command) in commands where olderSpellings.contains(where: { $0 == command }) {
+            text += row(command._commandName, "The same as mesh \(words.joined(separator: " ")).")
+        }
+        return text
+    }
+
+    private static func row(_ term: String, _ meaning: String) -> String {
+        var (text, line) = ("", "  " + term + String(repeating: " ", count: max(1, 23 - term.count)))
+        for word in meaning.split(separator: " ") {
+            if line.count + word.count >= 80 {
+                (text, line) = (text + line + "\n", String(repeating: " ", count: 25))
+            }
+            line += " " + word
+        }
+        return text + line + "\n"
+    }
+}
