@@ -28,6 +28,7 @@ struct Ps: Verb {
         }
         if wide, let hosts = try DomainHosts(runner) {
             try hosts.waitUntilHeard()
+            runner.keepAnswers()
             let stopped = try hosts.placed().works.filter { !$0.isWanted }.map(\.workload)
             let list = WideList(
                 hosts: try hosts.all(), waiting: try WaitingWork.all(hosts),
@@ -35,10 +36,11 @@ struct Ps: Verb {
             return Answer(
                 text: options.json ? "\(list.json)\n" : list.text, exitCode: list.waiting.isEmpty ? 0 : 1)
         }
+        runner.keepAnswers()
         let domain = (try? DomainHosts(runner)) ?? nil
         let waiting = domain.flatMap { try? WaitingWork.all($0) } ?? []
         let list = try WorkloadList([DomainHosts(own: runner)] + [domain].compactMap { $0 })
-        let view = try DomainView(knowing: hosts, runner.paths)
+        let view = try DomainView(knowing: hosts, runner.paths, by: domain)
         let rows = PsRow.all(list, in: view)
         let exitCode: Int32 = !waiting.isEmpty || rows.contains(where: \.isTroubled) ? 1 : 0
         func programs(_ row: PsRow) -> [ProgramStanding] {

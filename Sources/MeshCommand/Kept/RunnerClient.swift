@@ -9,6 +9,8 @@ final class RunnerClient {
     /// Once the runner serves: its first start may have moved the runtime folder (`MeshPaths`).
     let paths: MeshPaths
     private let connection: FrameConnection
+    /// By their requests; nil while each request goes to the runner.
+    private var answers: [[UInt8]: RunnerAnswer]?
 
     /// Nil where no runner runs.
     init?(_ paths: MeshPaths) throws(Complaint) {
@@ -77,8 +79,13 @@ final class RunnerClient {
         return folders.allSatisfy { entries(of: $0).isEmpty } ? nil : try started(place)
     }
 
+    /// From now on no request is sent twice: for a command that only looks, and waits for no change.
+    func keepAnswers() { answers = [:] }
+
     func ask(_ request: RunnerRequest) throws(Complaint) -> RunnerAnswer {
-        connection.send(request.encoded())
+        let bytes = request.encoded()
+        if let answer = answers?[bytes] { return answer }
+        connection.send(bytes)
         guard case .frame(let body) = connection.receive(within: 30),
             let answer = try? RunnerAnswer(canonical: body)
         else {
@@ -86,7 +93,10 @@ final class RunnerClient {
                 "mesh-runner at \(paths.runnerSocket) doesn't answer",
                 fix: "try again, or see \(paths.runnerLog)")
         }
-        guard case .refused(let why, let fix) = answer else { return answer }
+        guard case .refused(let why, let fix) = answer else {
+            answers?[bytes] = answer
+            return answer
+        }
         throw Complaint(why, fix: fix.isEmpty ? "see \(paths.runnerLog)" : fix)
     }
 

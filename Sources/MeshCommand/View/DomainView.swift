@@ -43,10 +43,12 @@ struct DomainView {
     }
 
     /// Knows the domain, and has chosen no host yet.
-    init(knowing options: ViewOptions, _ paths: MeshPaths) throws {
+    ///
+    /// - Parameter hosts: the caller's connection to the runner, where it has one.
+    init(knowing options: ViewOptions, _ paths: MeshPaths, by hosts: DomainHosts? = nil) throws {
         self.paths = paths
         guard !options.local else { return }
-        if let domain = DomainHosts.running(paths) {
+        if let domain = hosts ?? DomainHosts.running(paths) {
             let list = try domain.placed()
             (self.domain, known, own) = (domain, try domain.all(), list.host)
             shared = Set(
