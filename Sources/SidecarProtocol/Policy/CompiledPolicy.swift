@@ -75,7 +75,7 @@ package struct CompiledPolicy: Sendable {
             return PolicyVerdict(isAllowed: true, rule: name(rule), reason: .finished)
         }
         switch document.unmatched {
-        case .deny: return PolicyVerdict(isAllowed: false, rule: name("no rule allows it"), reason: .policy)
+        case .deny: return PolicyVerdict(isAllowed: false, rule: name(Remedy.unmatched), reason: .policy)
         case .configs: return PolicyVerdict(isAllowed: true, rule: nil, reason: .finished)
         }
     }

@@ -124,7 +124,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         if words[2].hasPrefix("deny[") {
             return "no line of a config allows it; change that rule of the policy, and run mesh policy apply"
         }
-        guard rule.hasSuffix("no rule allows it") else { return nil }
+        guard words.dropFirst(2).joined(separator: " ") == unmatched else { return nil }
         return
             "add {allow: {from: \(from), to: \(to)\(port == 0 ? "" : ", ports: [\(port)]")}} to the policy's rules, "
             + "and run mesh policy apply"
@@ -156,6 +156,8 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
 
     // MARK: Rules that no configuration states
 
+    /// The name of a policy's `unmatched: deny`, in records and on the wire: a format, and no message to reword.
+    static let unmatched = "no rule allows it"
     package static let noEgress = "no rule in egress"
     package static let noMulticast = "multicast and broadcast aren't carried"
     package static let noDiscovery = "mDNS and SSDP aren't relayed"

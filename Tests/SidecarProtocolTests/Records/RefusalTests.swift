@@ -81,6 +81,10 @@ struct RefusalTests {
                 "add --serve 81 to web, or serves: [81] to the file of web; if it has no serves, its program didn't listen there"
             ),
             (Remedy.notRunning, 5432, "start web, with --name web --serve 5432 --accept client"),
+            (
+                "policy 3 no rule allows it", 80,
+                "add {allow: {from: default/client, to: default/web, ports: [80]}} to the policy's rules, and run mesh policy apply"
+            ),
             ("policy 3 locks[0] default/web: a leak", 80, "end the lock by mesh policy unlock 'default/web'"),
         ])
     func remedies(_ rule: String, _ port: UInt16, _ wanted: String) {
