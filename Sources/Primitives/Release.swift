@@ -1,4 +1,4 @@
 /// What all programs of one installation call themselves.
 package enum Release {
-    package static let version = "0.1.0"
+    package static let version = "0.2.0"
 }

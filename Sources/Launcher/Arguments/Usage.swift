@@ -1,7 +1,8 @@
+import Primitives
 import SidecarProtocol
 
 package enum Usage {
-    package static let version = "0.1.0"
+    package static let version = Release.version
 
     package static var text: String {
         let flags = ConfigurationKey.all.compactMap(\.flag).map { ("\($0.name) \($0.value)", $0.help) }
