@@ -56,6 +56,24 @@ def unremembered(reply):
     return re.sub(rb"(HYLL[\x00\x01]...).{8}", rb"\1", reply, flags=re.DOTALL)
 
 
+def comparable(call, tree, counts_lag):
+    """A reply about streams without its times, and without what describes Redis's radix tree.
+
+    counts_lag: an eventual state counts the entries that are due, where Redis subtracts its counters."""
+    if not isinstance(tree, tuple):
+        return b"a time" if re.fullmatch(rb":1\d{12}\r\n", tree) else tree
+    parts = [comparable(call, part, counts_lag) for part in tree[1]]
+    left_out = [b"radix-tree-keys", b"radix-tree-nodes", b"idle"] + [b"lag", b"entries-read"] * counts_lag
+    for index, part in enumerate(parts[:-1]):
+        if isinstance(part, bytes) and part[:-2] in left_out and parts[index + 1][:1] == b":":
+            parts[index + 1] = b"a number"
+    # An id, a consumer, how long the entry has been idle, and a count.
+    if call[0].lower() in (b"xpending", b"exec") and len(parts) == 4 and parts[2][:1] == parts[3][:1] == b":" \
+            and isinstance(parts[0], bytes) and re.fullmatch(rb"\d+-\d+\r\n", parts[0]):
+        parts[2] = b"%d" % (int(tree[1][2][1:]) > 5_000_000)
+    return tree[0], parts
+
+
 def near(a, b):
     """The same but for numbers that are times, a second apart at most."""
     ours, theirs = a.split(b"\r\n"), b.split(b"\r\n")
@@ -183,9 +201,8 @@ def crossed(redis, probe):
     for key in ask(redis, b"keys", b"*")[1][1]:
         key = key[:-2]
         dumps = [ask(server, b"dump", key)[1][:-2] for server in (redis, probe)]
-        # One has expired, remembers a count, or has distances whose last bits differ; or it is a stream, which isn't
-        # dumped here.
-        if b"$-1" in dumps or key.startswith((b"hll", b"geo3")) or b"can't be dumped" in dumps[1][:80]:
+        # One has expired, remembers a count, or has distances whose last bits differ.
+        if b"$-1" in dumps or key.startswith((b"hll", b"geo3")):
             continue
         for server, dump in zip((redis, probe), reversed(dumps)):
             # A digest tells whether there is a time to live.
@@ -216,6 +233,7 @@ def run(options, seed, redis, probe):
     left_out = {b"multi"} if b"raft_role" in ask(probe, b"info", b"raft")[0] else set()
     if b"not available" in ask(probe, b"swapdb", b"0", b"0")[0]:
         left_out.add(b"swapdb")
+    is_eventual = b"crdt_replica" in ask(probe, b"info", b"crdt")[0]
 
     def is_left_out(call):
         # The replica that is asked has settings of its own, and another one may run the command.
@@ -236,7 +254,9 @@ def run(options, seed, redis, probe):
                 sys.exit(f"seed {seed}, command {sent + 1}: no answer to {b' '.join(call)!r:.300}")
             sent += 1
             history.append(call)
-            if theirs == ours or is_unordered(call) and plain(tree) == plain(other):
+            if call[0].lower() in (b"xinfo", b"xpending", b"exec"):
+                tree, other = (comparable(call, one, is_eventual) for one in (tree, other))
+            if theirs == ours or isinstance(tree, tuple) and tree == other or is_unordered(call) and plain(tree) == plain(other):
                 continue
             pair = (joined(tree), joined(other)) if call[0].lower() == b"exec" else (theirs, ours)
             names = [name for name, test in KNOWN.items() if test(call, *pair)]

@@ -324,7 +324,6 @@ class Generator:
                                  b"0-0"))
 
     def streams(self):
-        # Nothing dumps these.
         k = self.one(b"st1", b"st2")
         trim = lambda: self.one([b"MAXLEN", self.number()], [b"maxlen", b"=", self.number()],
                                 [b"MINID", self.entry_id()], [b"minid", b"=", self.entry_id()])
@@ -345,6 +344,37 @@ class Generator:
             lambda: [self.one(b"xrange", b"xrevrange"), b"st3", self.one(b"-", b"+"), self.one(b"-", b"+")],
             lambda: [b"del", b"st1"], lambda: [b"type", k], lambda: [b"object", b"encoding", k])()
 
+    def consumer_groups(self):
+        k, g, c = self.one(b"st1", b"st2", b"st2", b"st4", b"st4", b"st4"), self.one(b"g", b"g", b"h"), self.one(b"ann", b"bob", b"")
+        # Times would differ between two servers: an entry is idle enough, or by far not.
+        idle = self.one(b"0", b"0", b"-5", b"5000000", b"x")
+        span = lambda: self.one(b"", b"", b"(") + self.entry_id()
+        start = self.one(b"0", b"$", self.entry_id())
+        read = lambda: self.maybe(b"ENTRIESREAD", self.number())
+        return self.one(
+            lambda: [b"xadd", k, b"%d-*" % self.r.randint(0, 40), b"f", self.member()],
+            lambda: [b"xadd", k, b"40-*", b"f", self.member()], lambda: [b"xadd", k, b"%d-*" % self.r.randint(0, 9), b"f", b"v"],
+            lambda: [b"xgroup", b"create", self.one(k, k, k, self.key()), g, start] + self.one([], [b"MKSTREAM"]) + read(),
+            lambda: [b"xgroup", b"setid", k, g, start] + read(),
+            lambda: [b"xgroup", self.one(b"createconsumer", b"DELCONSUMER"), k, g, c],
+            lambda: self.one([b"xgroup", b"destroy", k, g], [b"del", k], [b"copy", k, b"st4", b"REPLACE"], [b"xlen", k],
+                             [b"xdel", k, self.entry_id()], [b"xtrim", k, b"MAXLEN", b"3"]),
+            lambda: [b"xreadgroup", b"GROUP", g, c, b"COUNT", b"2"] + self.maybe(b"NOACK") + [b"STREAMS", k, b">"],
+            lambda: [b"xreadgroup", b"GROUP", g, c] + self.maybe(b"COUNT", self.number()) + [b"STREAMS", k, b"st4"]
+            + [self.one(b">", b">", b"0", b"$", self.entry_id()) for _ in range(2)],
+            lambda: [b"xack", k, g] + self.many(self.entry_id), lambda: [b"xpending", k, g],
+            lambda: [b"xpending", k, g] + self.maybe(b"IDLE", idle) + [self.one(b"-", span()), self.one(b"+", span()),
+                                                                       self.number()] + self.maybe(c),
+            lambda: [b"xclaim", k, g, c, idle] + self.many(self.entry_id) + self.maybe(b"FORCE") + self.maybe(b"JUSTID")
+            + self.maybe(b"RETRYCOUNT", self.number()) + self.maybe(b"LASTID", self.entry_id())
+            + self.maybe(*self.one([b"IDLE", b"9000000"], [b"TIME", b"5"], [b"TIME", b"-1"], [b"IDLE", b"x"])),
+            lambda: [b"xautoclaim", k, g, c, idle, self.one(b"-", span())] + self.maybe(b"COUNT", self.number())
+            + self.maybe(b"JUSTID"),
+            lambda: [b"xinfo", b"groups", k], lambda: [b"xinfo", b"consumers", k, g],
+            lambda: [b"xinfo", b"stream", self.one(k, b"st3")] + self.maybe(b"FULL") + self.maybe(b"COUNT", self.number()),
+            lambda: [b"xsetid", b"st3", self.entry_id()] + self.maybe(b"ENTRIESADDED", self.number())
+            + self.maybe(b"MAXDELETEDID", self.entry_id()))()
+
     drawing = (b"sort", b"sort_ro", b"spop", b"srandmember", b"hrandfield", b"zrandmember")
     families = [strings, strings, bits, sorting, counts, dumps, places, keys, hashes, lists, sets, sorted_sets, sorted_sets,
-                streams, connection]
+                streams, consumer_groups, consumer_groups, connection]

@@ -9,13 +9,13 @@ extension Keyspace {
     mutating func apply(_ mutations: [Mutation]) {
         let (wasRecording, before) = (isRecording, selected)
         isRecording = false
-        defer { (isRecording, selected) = (wasRecording, before) }
+        defer { (isRecording, selected, strong.toldEvents) = (wasRecording, before, []) }
         for mutation in mutations { apply(mutation) }
     }
 
     private mutating func apply(_ mutation: Mutation) {
         guard let stored = mutation.key else { return deleteEverything() }
-        guard let (database, key) = Keyspace.resolve(stored) else { return }
+        guard let (database, key) = Keyspace.resolve(stored) else { return applySharedEvent(mutation) }
         selected = database
         switch mutation {
         case .deleteAll: break
@@ -142,6 +142,10 @@ extension Keyspace {
         guard let index = place(key, for: mutation, .stream, { _ in .stream(StreamObject()) }) else { return }
         guard case .stream(let object) = value(at: index) else { return }
         switch mutation {
+        case .setEntry(_, let name, let value) where name.count != 16:
+            return applyRecord(name, value, to: key, at: index, object)
+        case .removeEntry(_, let name) where name.count != 16:
+            return applyRecord(name, nil, to: key, at: index, object)
         case .setEntry(_, let name, let value):
             guard let id = EntryID(name) else { break }
             if id == .least {
@@ -174,13 +178,21 @@ extension Keyspace {
         databases[selected].items.removeAll()
         databases[selected].expiries = ScoreTree()
         changes &+= old.count
+        noteAllReady()
         for index in 0..<old.count {
             footprint &-= old[index].value.footprint
             if !databases[selected].watched.isEmpty { changed(old[index].key) }
         }
     }
 
-    /// The key has elements: whoever waits for it is served after the command.
+    /// Every key of the selected database has changed, for whoever waits for one.
+    mutating func noteAllReady() {
+        for index in 0..<databases[selected].waiting.count {
+            ready.append((selected, databases[selected].waiting[index].key))
+        }
+    }
+
+    /// The key has elements, or its stream is gone: whoever waits for it is served after the command.
     mutating func noteReady(_ key: ByteString) {
         guard !databases[selected].waiting.isEmpty, databases[selected].waiting.index(of: key) != nil else {
             return

@@ -48,6 +48,11 @@ extension Keyspace {
         case .stream(let stream):
             sum.add(["stream", stream.last.bytes])
             for index in 0..<stream.count { sum.add([stream[index].id.bytes] + stream[index].words) }
+            for group in stream.sortedGroups {
+                for record in group.records() {
+                    sum.add([ByteString(Mutation.encoded([record.withoutTime.mutation(of: "", group.name)]))])
+                }
+            }
         }
         return sum
     }

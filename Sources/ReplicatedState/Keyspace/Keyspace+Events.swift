@@ -10,7 +10,7 @@
 //   What other replicas change is noted too, as it is applied: their commands aren't known here, only the mutations,
 //   so the event is the one of the command that does no more than that. The same event of the same key
 //   several times in a row is one. Each replica publishes for its own subscribers, and no event goes from one to
-//   another.
+//   another, but from the leader of a strong state: see Keyspace+SharedEvents.swift.
 
 import Primitives
 
@@ -90,12 +90,15 @@ extension Keyspace {
     /// Notes an event of a key of the selected database, where such events are published.
     @inline(__always)
     mutating func notify(_ kind: KeyEventClasses, _ name: @autoclosure () -> String, _ key: ByteString) {
-        if settings.events.isDisjoint(with: kind) { return }
-        note(name(), key)
+        if settings.events.union(strong.sharedEvents).isDisjoint(with: kind) { return }
+        note(kind, name(), key)
     }
 
-    private mutating func note(_ name: String, _ key: ByteString) {
-        guard events.count < Limits.stateEventsMaximum else { return }
+    private mutating func note(_ kind: KeyEventClasses, _ name: String, _ key: ByteString) {
+        if strong.sharedEvents.contains(kind) { share(kind, name, key) }
+        guard settings.events.subtracting(strong.toldEvents).contains(kind),
+            events.count < Limits.stateEventsMaximum
+        else { return }
         events.append(KeyEvent(name: name, database: selected, key: key))
     }
 

@@ -77,13 +77,17 @@ extension Keyspace {
     }
 
     /// The value at `index` was changed.
-    mutating func changed(at index: Int) {
+    mutating func changed(at index: Int) { changed(resized(at: index)) }
+
+    /// Counts the footprint of the value at `index` again, and returns its key.
+    @discardableResult
+    mutating func resized(at index: Int) -> ByteString {
         let old = databases[selected].items[index].value.footprint
         let key = databases[selected].items[index].key
         let new = databases[selected].items[index].value.value.footprint &+ key.count &+ Keyspace.keyFootprint
         footprint &+= new &- old
         databases[selected].items[index].value.footprint = new
-        changed(key)
+        return key
     }
 
     /// Tells those who watch the key.
@@ -117,6 +121,7 @@ extension Keyspace {
             databases[selected].expiries.remove(key, score: Double(item.expiry))
         }
         footprint &-= item.footprint
+        if case .stream = item.value { noteReady(key) }
         if let mutation { record(mutation) }
         changed(key)
         return item.value

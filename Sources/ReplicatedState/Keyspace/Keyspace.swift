@@ -24,6 +24,7 @@ package struct Keyspace {
     /// Roughly the bytes that all keys take; see `Value.footprint`.
     var footprint = 0
     var statistics = Statistics()
+    var strong = StrongNeeds()
 
     // MARK: The command that runs
 
@@ -105,6 +106,17 @@ package struct Keyspace {
         }
     }
 
+    /// What the other replicas of a strong state ask of this one.
+    struct StrongNeeds {
+        /// One of them is of release 0.1.0, and would forget consumer groups.
+        var hasOlder = false
+        /// The events that they publish, and those of them that go into the entry which is being made.
+        var wantedEvents: KeyEventClasses = []
+        var sharedEvents: KeyEventClasses = []
+        /// The events that the entry which is being applied names itself.
+        var toldEvents: KeyEventClasses = []
+    }
+
     struct Watch {
         let client: ClientID
         /// The key had expired, and was still there, when it was watched.
@@ -135,15 +147,16 @@ struct Wait {
         case popScores(highest: Bool, count: Int)
         /// 0: all there are.
         case read(after: [ByteString: EntryID], count: Int)
-        /// The group's leader is asked again; see StateServer+Group.swift.
-        case ask(Value.Kind)
+        case readGroup(GroupRead)
+        /// The group's leader is asked again; see StateServer+Group.swift. `group`: that of XREADGROUP.
+        case ask(Value.Kind, group: ByteString?)
 
         var kind: Value.Kind {
             switch self {
             case .pop, .move, .popMany: .list
             case .popScore, .popScores: .sorted
-            case .read: .stream
-            case .ask(let kind): kind
+            case .read, .readGroup: .stream
+            case .ask(let kind, _): kind
             }
         }
     }

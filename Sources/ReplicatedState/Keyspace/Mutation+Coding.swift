@@ -10,6 +10,9 @@ extension Mutation {
         case expire, deleteAll, setExpiry, persist, setString, editString, addToString, setField, addToField,
             removeField, addMember, removeMember, setScore, addToScore, removeScored, setEntry, removeEntry,
             insertElements, setElement, removeElements
+        /// Kinds of their own, so that release 0.1.0 refuses a log with consumer groups, and doesn't drop them.
+        case setGroupRecord = 32
+        case removeGroupRecord
     }
 
     private static let sameKey: UInt8 = 0x80
@@ -31,8 +34,8 @@ extension Mutation {
         case .setScore: .setScore
         case .addToScore: .addToScore
         case .removeScored: .removeScored
-        case .setEntry: .setEntry
-        case .removeEntry: .removeEntry
+        case .setEntry: isOfConsumerGroup ? .setGroupRecord : .setEntry
+        case .removeEntry: isOfConsumerGroup ? .removeGroupRecord : .removeEntry
         case .insertElements: .insertElements
         case .setElement: .setElement
         case .removeElements: .removeElements
@@ -100,6 +103,7 @@ extension Mutation {
         }
         last = key
         self = try Mutation.read(kind, key, &reader)
+        guard self.kind == kind else { throw .notCanonical(at: reader.offset) }
     }
 
     private static func read(
@@ -122,8 +126,8 @@ extension Mutation {
         case .setScore: .setScore(key, member: try reader.string(), try reader.score())
         case .addToScore: .addToScore(key, member: try reader.string(), try reader.score())
         case .removeScored: .removeScored(key, member: try reader.string())
-        case .setEntry: .setEntry(key, id: try reader.string(), try reader.string())
-        case .removeEntry: .removeEntry(key, id: try reader.string())
+        case .setEntry, .setGroupRecord: .setEntry(key, id: try reader.string(), try reader.string())
+        case .removeEntry, .removeGroupRecord: .removeEntry(key, id: try reader.string())
         case .insertElements:
             .insertElements(key, index: try reader.place(), try reader.strings())
         case .setElement: .setElement(key, index: try reader.place(), try reader.string())

@@ -54,6 +54,7 @@ package enum Mutation: Hashable, Sendable {
     case removeScored(ByteString, member: ByteString)
 
     // Streams. An id is sixteen bytes, an entry its words as `StreamWords` has them; the id 0-0 has the last id.
+    // Under names of other lengths stand its consumer groups (`GroupRecord`) and its count of removals.
 
     case setEntry(ByteString, id: ByteString, ByteString)
     case removeEntry(ByteString, id: ByteString)

@@ -44,7 +44,7 @@ extension Keyspace {
             for place in 0..<stream.count {
                 add(.setEntry(key, id: stream[place].id.bytes, StreamWords.packed(stream[place].words)))
             }
-            add(.setEntry(key, id: EntryID.least.bytes, stream.last.bytes))
+            for mutation in stream.beyondEntries(of: key) { add(mutation) }
         }
     }
 }

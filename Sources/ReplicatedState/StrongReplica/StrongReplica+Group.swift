@@ -25,6 +25,8 @@ struct StrongPeer {
     var leaving: [[UInt8]] = []
     /// It takes large messages in pieces.
     var takesPieces = false
+    /// The keyspace events that it publishes.
+    var events: KeyEventClasses = []
     var lane = GroupLane()
     var arrival = GroupArrival()
 }
@@ -46,6 +48,8 @@ struct GroupGreeting: Hashable {
     var isWitness = false
     /// It takes large messages in pieces. Those of earlier releases don't.
     var takesPieces = true
+    /// The keyspace events that it publishes. Nil: it is of release 0.1.0, which has no consumer groups either.
+    var events: UInt16?
 
     func encoded() -> [UInt8] {
         var out = CompactWriter()
@@ -55,6 +59,7 @@ struct GroupGreeting: Hashable {
         out.fixed(node.number)
         out.unsigned(life)
         out.unsigned(known)
+        if let events { out.unsigned(UInt64(events)) }
         return out.bytes
     }
 
@@ -68,6 +73,7 @@ struct GroupGreeting: Hashable {
         node = RaftNodeID(try reader.fixed())
         life = try reader.unsigned()
         known = try reader.unsigned()
+        if reader.remaining > 0 { events = UInt16(truncatingIfNeeded: try reader.unsigned()) }
     }
 
     init(
@@ -104,9 +110,10 @@ extension StrongReplica {
 
     private mutating func greet(_ instance: InstanceID, known: UInt64 = 0) {
         guard let core else { return }
-        let greeting = GroupGreeting(
+        var greeting = GroupGreeting(
             group: core.promise.group, node: core.id, life: core.promise.life, known: known,
             isGuest: settings.isGuest, isWitness: settings.core.isWitness)
+        greeting.events = greetedEvents.rawValue
         effects.append(.send([Message.greeting] + greeting.encoded(), to: instance))
     }
 
@@ -144,6 +151,9 @@ extension StrongReplica {
         peers[place].node = greeting.node
         (peers[place].isGuest, peers[place].isWitness) = (greeting.isGuest, greeting.isWitness)
         peers[place].takesPieces = greeting.takesPieces
+        peers[place].events = KeyEventClasses(rawValue: greeting.events ?? 0)
+        older.removeAll { $0 == greeting.node }
+        if greeting.events == nil, !greeting.isWitness { older.append(greeting.node) }
         arePeersNew = true
         if core.promise.group == 0, greeting.group != 0 {
             self.core?.join(greeting.group)
@@ -154,6 +164,26 @@ extension StrongReplica {
             greet(instance)
         }
         self.core?.met(greeting.node, at: now.monotonic)
+    }
+
+    /// Tells the others when a client has changed which events this replica publishes.
+    mutating func greetAgain() {
+        guard server.keyspace.settings.events != greetedEvents else { return }
+        greetedEvents = server.keyspace.settings.events
+        for peer in peers { greet(peer.instance) }
+    }
+
+    /// Before the leader runs a request: what the others want of it, and what they can't take.
+    mutating func noteNeeds() {
+        var (events, hasOlder): (KeyEventClasses, Bool) = ([], false)
+        for peer in peers where !peer.events.isDisjoint(with: [.keyspace, .keyevent]) {
+            events.formUnion(peer.events)
+        }
+        for node in older
+        where core?.members.all.contains(node) == true || peers.contains(where: { $0.node == node }) {
+            hasOlder = true
+        }
+        (server.keyspace.strong.wantedEvents, server.keyspace.strong.hasOlder) = (events, hasOlder)
     }
 
     private func hexadecimal(_ number: UInt64) -> String { String(number, radix: 16) }

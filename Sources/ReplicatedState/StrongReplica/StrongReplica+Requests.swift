@@ -80,6 +80,7 @@ extension StrongReplica {
         // The entry that this makes: who is served meanwhile has seen it.
         position = (core?.last.index ?? position) + 1
         var answers: [GroupAnswer] = []
+        noteNeeds()
         if let request = try? GroupRequest(encoded: payload) {
             // Nil: it isn't known what has changed since its clients watched.
             let changed = request.isWatching ? core?.keys(changedBehind: request.seen) : []
@@ -151,7 +152,7 @@ extension RaftCore {
         for entry in entries(behind: index) {
             guard case .changes(_, let bytes, _) = entry.content, !bytes.isEmpty else { continue }
             guard let changes = try? GroupChanges(encoded: bytes) else { return nil }
-            for mutation in changes.mutations {
+            for mutation in changes.mutations where !mutation.isOfConsumerGroup {
                 guard let key = mutation.key else { return nil }
                 keys.insert(key)
             }

@@ -97,6 +97,10 @@ package struct StrongReplica: ~Copyable {
     var leavers: [RaftNodeID] = []
     /// How often other replicas were started, as they have said.
     var lives: [RaftNodeID: UInt64] = [:]
+    /// Those that last greeted as release 0.1.0.
+    var older: [RaftNodeID] = []
+    /// The keyspace events that the others know this replica to publish.
+    var greetedEvents: KeyEventClasses = []
     var installing: RaftImage?
     var isSaveWanted = false
     var isImageWanted = false
@@ -192,6 +196,7 @@ package struct StrongReplica: ~Copyable {
             }
             // Not with the deadline, which a follower's leader puts off again and again.
             lookAtGroup(at: now)
+            greetAgain()
             ask(at: now)
             endKeys(at: now)
             release(at: now)

@@ -29,7 +29,6 @@ enum CommandNotes {
         "",
         "- `CLIENT MAINT_NOTIFICATIONS` (go-redis, redis-py): Redis 7.0 hasn't got it either. They go on without.",
         "- `SENTINEL`, `CLUSTER`: libraries that are told to look for a cluster. Configure a single server.",
-        "- `XGROUP`, `XREADGROUP`, `XACK`: queues that are consumer groups of a stream. Lists and `BLMOVE` do it here.",
         "- `SLOWLOG`, `LATENCY`: redis_exporter and its like. `INFO` is there, and `mesh metrics`.",
         "- `FUNCTION LOAD`, `FCALL`: libraries that keep their scripts as functions. `EVALSHA` is there.",
     ]

@@ -40,6 +40,7 @@ struct CommandTableTests {
             lines.append("")
         }
         lines += ["## What replicas make of it", "", ReplicaNotes.text, ""] + notes + [""]
+        lines += ["## Streams and consumer groups", "", ReplicaNotes.streams, ""]
         lines += ["## Keyspace notifications", ""] + notifications + [""]
         lines += ["## Clients", ""] + CommandNotes.clients + [""]
         lines += ["## Scripts", ""] + CommandNotes.scripts + [""]
@@ -64,11 +65,9 @@ struct CommandTableTests {
         "- Places are members of a sorted set: of two replicas' `GEOADD` of one member the later stays.",
         "- `GEOSEARCH` and `GEORADIUS` without `ASC`, `DESC` or `COUNT` answer in an order of their own, and find members at",
         "  the very ends of the world, and half the globe away, that Redis leaves out.",
-        "- `XTRIM … MINID` goes by the ids. After an `XSETID` back behind deleted entries Redis keeps later ones behind those,",
-        "  and stops at the first deleted one that is greater.",
         "- `SORT … STORE` and `RESTORE` write the value as a whole, over what stood there.",
         "- `DUMP` writes the format of Redis 7.0 in its plain encodings, without compression; `RESTORE` reads what Redis 4",
-        "  to 7.0 dumps, but streams.",
+        "  to 7.0 dumps.",
         "- `CONFIG SET maxmemory` sets less than the workload's config grants (`memory`), and never more.",
         "- `BGSAVE` and `BGREWRITEAOF` make a snapshot of the log, which holds every write without them.",
         "- `CRDT.*` and `MESH.*` are mesh's own, for redis-cli. `CRDT.FORGET` takes a name that `CRDT.REPLICAS` lists, with",
@@ -98,17 +97,19 @@ struct CommandTableTests {
         "forgotten when it ends. Off, as at the start, it costs nothing. The events' names and their order are Redis's.",
         "",
         "- A replica publishes what its own clients do, what expires there, and what other replicas change, each to its own",
-        "  subscribers: none goes over the wire, so nobody hears of a change twice.",
-        "- Of another replica's change only what it makes of a key is known here. That is told as the command would tell it",
-        "  that does no more: `set`, `hset`, `hdel`, `sadd`, `srem`, `zadd`, `zrem`, `xadd`, `xdel`, `xsetid`, `lpush`,",
+        "  subscribers, so nobody hears of a change twice.",
+        "- Under `strong` every replica publishes the events of the command itself, wherever that was sent: the leader passes",
+        "  them on. A leader of release 0.1.0 doesn't, and its followers do as under `eventual`.",
+        "- Under `eventual` a replica knows of another's change only what it makes of a key. It tells that as the command would",
+        "  that does no more: `set`, `hset`, `hdel`, `sadd`, `srem`, `zadd`, `zrem`, `xadd`, `xdel`, `xsetid`, `xgroup-*`, `lpush`,",
         "  `rpush`, `linsert`, `lset`, `lpop`, `rpop`, `lrem`, `expire`, `persist`, `del`, `new`; once where several alike",
         "  follow each other. So an `INCR` or an `APPEND` there is a `set` here, a `RENAME` a `del` and what makes the",
         "  value, and the last `SREM` of a set a `del`. A key that a merge leaves as it was isn't told; one that both sides",
         "  of a partition changed may be told as `del`, `new` and what makes its value.",
         "- A transaction's and a script's events are published when it is done, not while it runs. Of more than 262,144",
         "  events at once those beyond aren't published.",
-        "- Never published: `evicted`, since nothing is evicted; modules' events and those of consumer groups, which aren't",
-        "  there. `FLUSHALL`, `FLUSHDB` and `SWAPDB` have no events in Redis either.",
+        "- Never published: `evicted`, since nothing is evicted, and modules' events.",
+        "  `FLUSHALL`, `FLUSHDB` and `SWAPDB` have no events in Redis either.",
     ]
 
     private static func row(_ command: Command) -> String {

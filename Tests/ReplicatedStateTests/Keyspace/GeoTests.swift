@@ -26,6 +26,7 @@ struct GeoTests {
         #expect(
             state.call("geoadd s 181 0 x", client)
                 == "-ERR invalid longitude,latitude pair 181.000000,0.000000")
+        #expect(state.call("geoadd s -0 inf x", client).hasSuffix("pair -0.000000,inf"))
     }
 
     @Test("what lies in a circle or a box is found, the nearest first, and stored")

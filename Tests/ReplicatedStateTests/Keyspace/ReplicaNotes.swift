@@ -28,4 +28,38 @@ enum ReplicaNotes {
 
         And of single commands:
         """
+
+    /// `ReplicaConsumerTests` holds it.
+    static let streams = """
+        Under `strong` a consumer group works as Redis's, from any replica. Under `eventual` it delivers each entry **at least
+        once**, and a job has to bear running twice:
+
+        | at two replicas that haven't heard of each other | afterwards |
+        | --- | --- |
+        | both deliver an entry | two consumers have it, and it is pending at the later one. Without a cut this happens too, when both read at the same moment |
+        | one adds an entry with a lower id than the other has delivered | `>` delivers it, out of the order of the ids. A plain `XREAD` misses it |
+        | one acknowledges, the other delivers or claims | it stays acknowledged |
+        | both create the group, or set its id | the lower id counts |
+        | one destroys the group or deletes the key, the other reads | the group is gone; an empty stream may stay |
+        | both give an id to different entries | both are delivered, one of them under a new id |
+
+        For that an eventual group keeps a record of each acknowledged entry until the entry is deleted, so trim the stream.
+
+        Other differences from Redis:
+
+        - Under `eventual`, `XADD *` gives ids such as `1798097691502-6865`: the last part is the replica's own, so that no two
+          make the same id. `lag` is the number of entries that `>` would deliver, and `entries-read` is `entries-added` less
+          that. Where two replicas remove entries at once, `entries-added` counts the removals of one.
+        - `MAXLEN ~` and `MINID ~` trim `stream-node-max-entries` at a time (100; under `strong` the leader's setting), whatever
+          their size. `radix-tree-keys` and `radix-tree-nodes` follow from the length.
+        - `XTRIM … MINID` goes by the ids. After an `XSETID` back behind deleted entries Redis keeps later ones behind those,
+          and stops at the first deleted one that is greater.
+
+        Replicas of release 0.1.0 have no consumer groups:
+
+        | beside such a replica | |
+        | --- | --- |
+        | `eventual` | It stores the groups and passes them on, and shows them once it is upgraded. Until then its `MESH.DIGEST` differs, its subscribers hear `xadd` or `xdel` when a group changes or entries are removed, and a `RENAME`, `COPY` or `MOVE` sent to it leaves the groups behind. |
+        | `strong` | `XGROUP CREATE` is refused, and `entries-added` doesn't count removed entries. One that joins a state with groups ends with `update mesh`. |
+        """
 }

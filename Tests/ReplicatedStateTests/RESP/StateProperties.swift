@@ -16,7 +16,9 @@ enum StateProperties {
         "MULTI\r\nZADD z 1.5 a inf b\r\nZRANGE z 0 -1 WITHSCORES\r\nLPUSH l 1 2 3\r\nEXEC\r\nBLPOP l 0\r\n",
         "HSET h f \"v \\x41\"\r\nHINCRBY h n 9223372036854775807\r\nSADD s 1 2 x\r\nSPOP s 2\r\nSCAN 0 COUNT 5\r\n",
         "SUBSCRIBE c\r\nHELLO 3\r\nSETRANGE k 10 x\r\nLCS k k IDX\r\nGETRANGE k -3 -1\r\nEXPIRE k 10 NX\r\n",
-    ].map { Array($0.utf8) }
+        "XADD s 1 a b\r\nXGROUP CREATE s g 0 ENTRIESREAD 0\r\nXREADGROUP GROUP g c COUNT 2 STREAMS s >\r\n"
+            + "XCLAIM s g d 0 1 IDLE 5\r\nXDEL s 1\r\nXAUTOCLAIM s g c 0 -\r\nXINFO STREAM s FULL\r\n",
+    ].map { (text: String) in Array(text.utf8) }
 
     /// Divided anywhere, the same bytes are the same requests.
     @Sendable static func request(_ bytes: [UInt8]) {

@@ -87,7 +87,7 @@ struct ReplicaMeetingTests {
 
     @Test("end as the time tables say", arguments: expiries + types)
     func tables(table: Table) {
-        let stage = Stage()
+        let stage = ReplicaStage()
         stage.play(table.steps)
         stage.expectEqual()
         for (question, answer) in table.found {
@@ -106,7 +106,7 @@ struct ReplicaMeetingTests {
 
     /// How many are left once all have ended.
     private func counters(seed: UInt64, _ mutant: ReplicatedStore.Mutant = .none) -> [String] {
-        let stage = Stage()
+        let stage = ReplicaStage()
         for replica in stage.replicas { replica.mutant = mutant }
         var random = SeededRandom(seed: seed)
         var unfinished: [Int: String] = [:]
@@ -130,7 +130,7 @@ struct ReplicaMeetingTests {
 
     @Test("what a replica left unsaid when it was killed it says after its start")
     func killed() {
-        let stage = Stage()
+        let stage = ReplicaStage()
         stage.play("part; a INCR k; a PEXPIRE k 1000; b INCR k; wait 2000")
         let (one, two) = (stage.replicas[0], stage.replicas[1])
         // It dies with the other's deltas in its log, and nothing said of them.
@@ -150,7 +150,7 @@ struct ReplicaMeetingTests {
 }
 
 /// Three replicas that are together or apart.
-private final class Stage {
+final class ReplicaStage {
     let replicas = (1...3).map { number in
         let replica = SimulatedReplica(UInt8(number), group: ReplicaLifeTests.group)
         replica.settle()

@@ -32,7 +32,7 @@ struct StrongWorldTests {
     }
 
     /// Replicas without any clients of their own, two seconds after their start.
-    private func calm(_ replicas: Int = 3) -> StrongWorld {
+    func calm(_ replicas: Int = 3) -> StrongWorld {
         var scenario = StrongScenario(seed: 3)
         (scenario.replicas, scenario.hasWitness, scenario.steps) = (replicas, false, [])
         let world = StrongWorld(scenario)

@@ -237,7 +237,8 @@ package final class StrongWorld {
     /// Its greeting says nothing of pieces.
     private static func inFirstRelease(_ message: [UInt8]) -> [UInt8] {
         guard message[0] == 3 else { return message }
-        var message = message
+        // Without the events that it publishes, of which there are none.
+        var message = Array(message.dropLast())
         message[2] &= 3
         return message
     }

@@ -90,7 +90,7 @@ extension ReplicatedStore {
             return
         case .setExpiry(.some): if meeting.expiry == nil { noteLaterString(change) }
         case .setExpiry(nil): noteEarlierString(change)
-        case .setEntry(let id, _): noteEntry(id, of: key)
+        case .setEntry(let id, _) where id.count == 16: noteEntry(id, of: key)
         case .addToString, .addToField, .addToScore, .insert: noteAnew(change)
         default: break
         }

@@ -3,7 +3,6 @@
 extension Keyspace {
     mutating func dump() throws(CommandError) {
         guard let value = valueToRead(arguments[1]) else { return reply.null() }
-        if case .stream = value { throw CommandError("a stream can't be dumped here") }
         reply.bulk(DumpPayload.encode(value))
     }
 
@@ -31,6 +30,7 @@ extension Keyspace {
         } catch {
             throw CommandError("Bad data format")
         }
+        if case .stream(let stream) = value, !stream.groups.isEmpty { try admitGroups() }
         let existed = delete(key)
         if expiry > 0, !options.isAbsolute { expiry = expiry &+ now }
         if expiry != 0, expiry <= now {

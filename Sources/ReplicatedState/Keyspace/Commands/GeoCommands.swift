@@ -94,8 +94,10 @@ extension Keyspace {
 }
 
 extension DecimalText {
-    /// As C's `%.4f`, of a finite number.
+    /// As C's `%.4f`.
     static func fixed(_ value: Double, fraction: Int) -> [UInt8] {
+        if value.sign == .minus { return [UInt8(ascii: "-")] + fixed(-value, fraction: fraction) }
+        if value.isInfinite { return Array("inf".utf8) }
         guard value != 0, value.isFinite else {
             return Array("0.".utf8) + [UInt8](repeating: 48, count: fraction)
         }
@@ -104,7 +106,7 @@ extension DecimalText {
             value.isNormal ? value.significandBitPattern | 1 << 52 : value.significandBitPattern
         var digits = ExactDecimal(significand: significand, exponent: exponent)
         digits.round(toFraction: fraction)
-        var text = digits.fixed(isNegative: value < 0)
+        var text = digits.fixed(isNegative: false)
         let point = text.firstIndex(of: UInt8(ascii: "."))
         if point == nil { text.append(UInt8(ascii: ".")) }
         let written = text.count - 1 - (point ?? text.count - 1)

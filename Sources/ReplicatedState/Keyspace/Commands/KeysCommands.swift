@@ -105,10 +105,10 @@ extension Keyspace {
                 record(.setScore(key, member: sorted.table[index].key, sorted.table[index].value))
             }
         case .stream(let stream):
-            record(.setEntry(key, id: EntryID.least.bytes, stream.last.bytes))
             for index in 0..<stream.count {
                 record(.setEntry(key, id: stream[index].id.bytes, StreamWords.packed(stream[index].words)))
             }
+            for mutation in stream.beyondEntries(of: key) { record(mutation) }
         }
     }
 
@@ -260,8 +260,8 @@ extension Keyspace {
                     record(.setExpiry(stored(key), WallTime(milliseconds: item.expiry)))
                 }
                 changed(key)
-                if item.value.kind == .list || item.value.kind == .sorted { noteReady(key) }
             }
+            noteAllReady()
         }
         selected = home
     }

@@ -114,6 +114,7 @@ extension Keyspace {
     /// Does what somebody waited for with what is at `key` now, and writes the answer; false: there is
     /// nothing for it yet.
     mutating func serve(_ purpose: Wait.Purpose, from key: ByteString) -> Bool {
+        if case .readGroup(let read) = purpose { return serve(read, from: key) }
         guard let index = find(key) else { return false }
         switch (purpose, value(at: index)) {
         case (.pop(let end), .list(let object)):

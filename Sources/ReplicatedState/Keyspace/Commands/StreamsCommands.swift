@@ -1,4 +1,4 @@
-// Streams without consumer groups (t_stream.c).
+// Entries of streams (t_stream.c).
 //
 // Theory of operation
 //
@@ -9,20 +9,20 @@
 //   entry, the later.
 //
 //   Entries of other replicas come with ids of their own clocks: a reader that asks for what is after the last
-//   one that it saw can miss such an entry.
+//   one that it saw can miss such an entry. A consumer group doesn't; see `StreamGroup`.
 
 import Primitives
 
 extension Keyspace {
     // MARK: Finding
 
-    private mutating func streamToRead(_ key: ByteString) throws(CommandError) -> StreamObject? {
+    mutating func streamToRead(_ key: ByteString) throws(CommandError) -> StreamObject? {
         guard let index = findToRead(key) else { return nil }
         guard case .stream(let object) = value(at: index) else { throw .wrongType }
         return object
     }
 
-    private mutating func streamToChange(
+    mutating func streamToChange(
         _ key: ByteString
     ) throws(CommandError) -> (index: Int, object: StreamObject)? {
         guard let index = find(key) else { return nil }
@@ -165,22 +165,28 @@ extension Keyspace {
         return isGiven ? trimming : nil
     }
 
-    /// An approximate bound lets up to so many more stay, as many as Redis keeps together.
-    private static let entriesTogether = 100
-
-    /// How many entries went.
+    /// How many entries went. An approximate bound takes whole nodes, as if the stream had always been cut into
+    /// nodes of `streamNodeEntries`.
     private mutating func trim(_ key: ByteString, _ object: StreamObject, _ trimming: Trimming) -> Int {
         var excess = 0
         if let count = trimming.count { excess = max(object.count - count, 0) }
         if let least = trimming.least { excess = object.place(of: least) }
         if trimming.isApproximate {
-            let limit = trimming.limit ?? 100 * Keyspace.entriesTogether
+            let limit = trimming.limit ?? 100 * streamNodeEntries
             if limit > 0 { excess = min(excess, limit) }
             // Where all of them go, the last ones do too, however few lie together.
-            if excess < object.count { excess -= excess % Keyspace.entriesTogether }
+            if excess < object.count {
+                let gone = Int(object.removed.magnitude % UInt64(streamNodeEntries))
+                excess = max(excess - (gone + excess) % streamNodeEntries, 0)
+            }
         }
         for _ in 0..<excess { removeEntry(object[0].id, of: key, object) }
+        if excess > 0 { noteRemovals(excess, of: key, object) }
         return excess
+    }
+
+    var streamNodeEntries: Int {
+        settings.streamNodeEntries == 0 ? 100 : min(settings.streamNodeEntries, 10_000)
     }
 
     mutating func trimStream() throws(CommandError) {
@@ -203,18 +209,37 @@ extension Keyspace {
         }
         object.remove(id)
         record(.removeEntry(stored(key), id: id.bytes))
+        guard object.groups.values.contains(where: { $0.done[id] != nil }) else { return }
+        for group in object.sortedGroups { forgetDone(id, OpenGroup(key: key, stream: object, group: group)) }
+    }
+
+    /// Counts entries that were removed. Not beside a replica of release 0.1.0, which would forget the count.
+    private mutating func noteRemovals(
+        _ count: Int, of key: ByteString, _ object: StreamObject, deleted: EntryID = .least
+    ) {
+        guard !strong.hasOlder else { return }
+        object.removed &+= Int64(count)
+        object.highestDeleted = max(object.highestDeleted, deleted)
+        record(object.removals(of: stored(key)))
+        // Records are left of entries that one replica acknowledged while another removed them.
+        for group in object.sortedGroups where group.done.count > 2 * object.count {
+            for id in group.done.keys.sorted() where !object.contains(id) {
+                forgetDone(id, OpenGroup(key: key, stream: object, group: group))
+            }
+        }
     }
 
     mutating func deleteEntries() throws(CommandError) {
         guard let (index, object) = try streamToChange(arguments[1]) else { return reply.integer(0) }
         var ids: [EntryID] = []
         for place in 2..<arguments.count { ids.append(try Keyspace.streamID(arguments[place], sequence: 0)) }
-        var count = 0
+        var (count, highest) = (0, EntryID.least)
         for id in ids where object.contains(id) {
             removeEntry(id, of: arguments[1], object)
-            count += 1
+            (count, highest) = (count + 1, max(highest, id))
         }
         if count > 0 {
+            noteRemovals(count, of: arguments[1], object, deleted: highest)
             changed(at: index)
             notify(.stream, "xdel", arguments[1])
         }
@@ -222,14 +247,35 @@ extension Keyspace {
     }
 
     mutating func setStreamID() throws(CommandError) {
+        func smaller(_ what: String, _ than: String) -> CommandError {
+            CommandError("The \(what) specified in XSETID is smaller than the \(than)")
+        }
         let id = try Keyspace.streamID(arguments[2], sequence: 0)
-        guard arguments.count == 3 else { throw .syntax }
+        var (added, deleted): (Int64?, EntryID) = (nil, .least)
+        for place in stride(from: 3, to: arguments.count, by: 2) {
+            guard place + 1 < arguments.count else { throw .syntax }
+            if arguments[place].isWord("entriesadded") {
+                added = try integer(place + 1)
+                guard added ?? 0 >= 0 else { throw CommandError("entries_added must be positive") }
+            } else if arguments[place].isWord("maxdeletedid") {
+                deleted = try Keyspace.streamID(arguments[place + 1], sequence: 0)
+                guard id >= deleted else { throw smaller("ID", "provided max_deleted_entry_id") }
+            } else {
+                throw .syntax
+            }
+        }
         guard let (index, object) = try streamToChange(arguments[1]) else { throw .noKey }
         if object.count > 0, id < object[object.count - 1].id {
-            throw CommandError("The ID specified in XSETID is smaller than the target stream top item")
+            throw smaller("ID", "target stream top item")
         }
+        if let added, added < object.count { throw smaller("entries_added", "target stream length") }
         object.setLast(id)
         record(.setEntry(stored(arguments[1]), id: EntryID.least.bytes, id.bytes))
+        if added != nil || deleted != .least, !strong.hasOlder {
+            if let added { object.removed = added - Int64(object.count) }
+            if deleted != .least { object.highestDeleted = deleted }
+            record(object.removals(of: stored(arguments[1])))
+        }
         changed(at: index)
         notify(.stream, "xsetid", arguments[1])
         reply.ok()
@@ -260,7 +306,7 @@ extension Keyspace {
         for place in places { write(object[place]) }
     }
 
-    private mutating func write(_ entry: StreamObject.Entry) {
+    mutating func write(_ entry: StreamObject.Entry) {
         reply.array(2)
         reply.bulk(entry.id.text)
         reply.array(entry.words.count)
@@ -268,7 +314,7 @@ extension Keyspace {
     }
 
     /// An end of XRANGE: an id, one that is left out, or one of the two ends of all.
-    private func bound(_ place: Int, isStart: Bool) throws(CommandError) -> EntryID {
+    func bound(_ place: Int, isStart: Bool) throws(CommandError) -> EntryID {
         let text = arguments[place]
         guard text.bytes.first == UInt8(ascii: "(") else {
             return try Keyspace.streamID(text, sequence: isStart ? 0 : .max, knowsEnds: true)
@@ -281,100 +327,10 @@ extension Keyspace {
         return inner
     }
 
-    mutating func readStreams() throws(CommandError) {
-        var (count, block, place) = (0, Int64(-1), 1)
-        while place < arguments.count, !arguments[place].isWord("streams") {
-            guard place + 1 < arguments.count else { throw .syntax }
-            if arguments[place].isWord("count") {
-                count = Int(max(try integer(place + 1), 0))
-            } else if arguments[place].isWord("block") {
-                guard let given = arguments[place + 1].integer else {
-                    throw CommandError("timeout is not an integer or out of range")
-                }
-                guard given >= 0 else { throw CommandError("timeout is negative") }
-                if isInScript {
-                    throw CommandError(
-                        "", arguments[0], " command is not allowed with BLOCK option from scripts")
-                }
-                block = given
-            } else if arguments[place].isWord("noack") || arguments[place].isWord("group") {
-                throw CommandError(
-                    "The \(arguments[place].text.uppercased()) option is only supported by XREADGROUP. "
-                        + "You called XREAD instead.")
-            } else {
-                throw .syntax
-            }
-            place += 2
-        }
-        let words = arguments.count - place - 1
-        guard words > 0 else { throw .syntax }
-        guard words % 2 == 0 else {
-            throw CommandError(
-                "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.")
-        }
-        try readStreams(from: place + 1, words / 2, count: count, block: block)
-    }
-
-    private mutating func readStreams(
-        from first: Int, _ number: Int, count: Int, block: Int64
-    ) throws(CommandError) {
-        var positions: [(key: ByteString, after: EntryID)] = []
-        var ready: [(key: ByteString, after: EntryID, StreamObject)] = []
-        for place in first..<first + number {
-            let key = arguments[place]
-            let object = try streamToRead(key)
-            let after = try position(arguments[place + number], object)
-            positions.append((key, after))
-            if let object, object.count > 0, object[object.count - 1].id > after {
-                ready.append((key, after, object))
-            }
-        }
-        if !ready.isEmpty {
-            if reply.isRESP3 { reply.map(ready.count) } else { reply.array(ready.count) }
-            for (key, after, object) in ready { write(object, of: key, after: after, count: count) }
-            return
-        }
-        guard block >= 0, mayWait else { return reply.nullArray() }
-        wait = Wait(
-            keys: positions.map(\.key),
-            purpose: .read(after: Dictionary(positions.map { ($0.key, $0.after) }) { $1 }, count: count),
-            timeout: block)
-    }
-
-    private func position(_ text: ByteString, _ object: StreamObject?) throws(CommandError) -> EntryID {
-        if text.bytes == [UInt8(ascii: "$")] { return object?.last ?? .least }
-        if text.bytes == [UInt8(ascii: ">")] {
-            throw CommandError(
-                "The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."
-            )
-        }
-        return try Keyspace.streamID(text, sequence: 0)
-    }
-
-    private mutating func write(
-        _ object: StreamObject, of key: ByteString, after: EntryID, count: Int
-    ) {
-        if !reply.isRESP3 { reply.array(2) }
-        reply.bulk(key)
-        let first = after.next.map { object.place(of: $0) } ?? object.count
-        let most = count == 0 ? Int.max : count
-        let places = (first..<object.count).prefix(most)
-        reply.array(places.count)
-        for place in places { write(object[place]) }
-    }
-
-    /// Answers a XREAD that waited; false: there is nothing for it.
-    mutating func serve(_ object: StreamObject, of key: ByteString, after: EntryID, count: Int) -> Bool {
-        guard object.count > 0, object[object.count - 1].id > after else { return false }
-        if reply.isRESP3 { reply.map(1) } else { reply.array(1) }
-        write(object, of: key, after: after, count: count)
-        return true
-    }
-
     // MARK: Ids
 
     /// `ms-seq`; `ms` alone has the sequence given here, and `-` and `+` are the ends of all where they may be.
-    private static func streamID(
+    static func streamID(
         _ text: ByteString, sequence: UInt64, knowsEnds: Bool = false
     ) throws(CommandError) -> EntryID {
         let bytes = text.bytes

@@ -66,7 +66,10 @@ extension Keyspace {
         footprint &+= old.growth
         // The key that stands in the table: the argument's copy of it needn't be kept.
         let stored = stored(old.key)
-        if old.isOtherKind { record(.delete(stored)) }
+        if old.isOtherKind {
+            record(.delete(stored))
+            noteReady(key)
+        }
         record(.setString(stored, bytes))
         changed(key)
         notify(.string, "set", key)

@@ -16,7 +16,7 @@ extension StateConfiguration {
         ("rdbcompression", "yes"), ("rdbchecksum", "yes"), ("replica-read-only", "yes"),
         ("sanitize-dump-payload", "no"), ("save", ""), ("slowlog-log-slower-than", "10000"),
         ("slowlog-max-len", "128"), ("stop-writes-on-bgsave-error", "yes"),
-        ("stream-node-max-bytes", "4096"), ("stream-node-max-entries", "100"), ("tcp-keepalive", "300"),
+        ("stream-node-max-bytes", "4096"), ("tcp-keepalive", "300"),
         ("timeout", "0"),
     ]
     /// Remembered settings whose other values would be a promise that isn't kept.
@@ -47,6 +47,7 @@ extension StateServer {
             ("list-max-listpack-size", \.listListpackSize),
             ("list-max-ziplist-size", \.listListpackSize),
             ("hll-sparse-max-bytes", \.hyperLogLogSparseBytes),
+            ("stream-node-max-entries", \.streamNodeEntries),
             ("proto-max-bulk-len", \.stringBytesMaximum),
         ]
 

@@ -96,7 +96,7 @@ extension StateServer {
         if case .nothing = client.asking { list(client) }
     }
 
-    private mutating func list(_ client: StateClient) {
+    mutating func list(_ client: StateClient) {
         client.asking = .listed
         askers.append(client.id)
     }
@@ -137,8 +137,10 @@ extension StateServer {
 
     private func asking(of client: StateClient) -> GroupAsking {
         var count = 0
-        var needsLeader = false
+        var (needsLeader, wakes) = (false, false)
         while count < client.postponed.count, client.postponed[count].way != .behind {
+            if wakes, client.postponed[count].way == .here { break }
+            wakes = wakes || mayWake(client.postponed[count], in: client.database)
             needsLeader = needsLeader || client.postponed[count].way == .leader
             count += 1
             if client.postponed[count - 1].isLast { break }
@@ -161,9 +163,8 @@ extension StateServer {
         return .calls(client.id, calls)
     }
 
-    /// The leader's answer is committed, and what it changed is in the keyspace here.
-    package mutating func answer(_ id: ClientID, _ answer: GroupAnswer, now: Now) {
-        setTime(now)
+    /// Gives a client the leader's answer; see `answer`.
+    mutating func deliver(_ answer: GroupAnswer, to id: ClientID) {
         guard let client = clients[id], case .sent(let count) = client.asking else { return }
         let expected = count - (answer.waiting == nil ? 0 : 1)
         guard answer.replies.count == expected else { return giveUp(on: client) }
@@ -182,7 +183,6 @@ extension StateServer {
             client.patience = nil
             goOn(client)
         }
-        finish()
     }
 
     /// Nobody answers what this client has asked.
@@ -212,6 +212,7 @@ extension StateServer {
                 done += 1
             }
             if client.blocked == nil { goOn(client) }
+            if !wakeups.woken.isEmpty { forgetWakeup(of: id) }
         }
         finish()
     }
@@ -260,19 +261,17 @@ extension StateServer {
             client.patience = now.monotonic + .milliseconds(UInt64(min(waiting.timeout, 1 << 53)))
         }
         keyspace.selected = client.database
-        keyspace.wait = Wait(keys: waiting.keys, purpose: .ask(waiting.kind), timeout: 0)
+        let group = client.postponed.first.flatMap { keyspace.group(readBy: $0.words) }
+        keyspace.wait = Wait(keys: waiting.keys, purpose: .ask(waiting.kind, group: group), timeout: 0)
         block()
         if let patience = client.patience { timeouts.set(client.id, at: patience) }
-        let items = keyspace.databases[client.database].items
-        // The leader is ahead of what it has said.
-        if waiting.keys.contains(where: { items[$0]?.value.kind == waiting.kind }) { askAgain(client) }
-    }
-
-    /// What the client waits for is there, or was a moment ago.
-    mutating func askAgain(_ client: StateClient) {
-        guard client.blocked != nil else { return }
-        leaveLines(client)
-        list(client)
+        // The leader is ahead of what it has said. XREAD is asked again at once, and then waits here.
+        let isRead = waiting.kind == .stream && group == nil
+        if isRead
+            || waiting.keys.contains(where: { supply(of: $0, in: client.database, waiting.kind, group) > 0 })
+        {
+            askAgain(client)
+        }
     }
 
     // MARK: The leader
@@ -285,6 +284,7 @@ extension StateServer {
     ) -> GroupAnswer {
         setTime(now)
         keyspace.ends = keyspace.now
+        keyspace.shareEvents()
         defer { keyspace.ends = .min }
         (guest.version, guest.database, guest.isClosing) = (asked.version, asked.database, false)
         enter(guest)
@@ -310,6 +310,7 @@ extension StateServer {
             answer.replies.append(Array(keyspace.reply.bytes[start...]))
         }
         answer.database = guest.database
+        keyspace.strong.sharedEvents = []
         isDeciding = false
         keyspace.reply.bytes.removeAll(keepingCapacity: keyspace.reply.bytes.capacity <= 1 << 16)
         finish()
@@ -318,7 +319,7 @@ extension StateServer {
 
     /// By a request that stands before this one.
     private func haveChanged(_ keys: [ByteString]) -> Bool {
-        keyspace.mutations.contains { mutation in mutation.key.map { keys.contains($0) } ?? true }
+        keyspace.mutations.contains { !$0.isOfConsumerGroup && $0.key.map(keys.contains) ?? true }
     }
 
     private mutating func prepare(_ calls: [[ByteString]]) {
@@ -348,8 +349,10 @@ extension StateServer {
     package mutating func endKeys(now: Now) {
         setTime(now)
         keyspace.ends = keyspace.now
+        keyspace.shareEvents()
         _ = keyspace.expireDue(atMost: Limits.stateExpiriesAtOnce)
-        keyspace.ends = .min
+        (keyspace.ends, keyspace.strong.sharedEvents) = (.min, [])
+        serveReady()
         finish()
     }
 

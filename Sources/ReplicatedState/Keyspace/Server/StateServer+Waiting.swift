@@ -67,12 +67,19 @@ extension StateServer {
             let ready = keyspace.ready
             keyspace.ready = []
             for (database, key) in ready {
-                var elements = keyspace.databases[database].items[key]?.value.elements ?? 0
-                for id in keyspace.databases[database].waiting[key] ?? [] {
+                // By the consumer group that they read as.
+                var asked: [ByteString?: Int] = [:]
+                let line = keyspace.databases[database].waiting[key] ?? []
+                for id in line {
                     guard let client = clients[id], let blocked = client.blocked else { continue }
-                    if case .ask = blocked.wait.purpose {
-                        if elements > 0 { askAgain(client) }
-                        elements -= 1
+                    if case .ask(let kind, let group) = blocked.wait.purpose {
+                        guard
+                            asked[group, default: 0]
+                                < supply(
+                                    of: key, in: database, kind, group, atMost: asked[group, default: 0] + 1)
+                        else { continue }
+                        asked[group, default: 0] += 1
+                        askAgain(client)
                         continue
                     }
                     enter(client)

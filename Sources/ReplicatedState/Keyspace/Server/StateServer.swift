@@ -74,6 +74,7 @@ package struct StateServer: ~Copyable {
     /// Whose requests the leader runs for other replicas, and what it would wait for.
     let guest: StateClient
     var guestWait: Wait?
+    var wakeups = Wakeups()
     /// The last entry of the group's log that the keyspace has, and the last that is committed.
     package var position: UInt64 = 0
     package var committed: UInt64 = .max
@@ -197,6 +198,8 @@ package struct StateServer: ~Copyable {
             waiting.removeAll(keepingCapacity: true)
         }
         if expiresActively { _ = keyspace.expireDue(atMost: Limits.stateExpiriesAtOnce) }
+        if !keyspace.ready.isEmpty { serveReady() }
+        for id in wakeups.woken.keys.sorted() where clients[id] == nil { forgetWakeup(of: id) }
         publishEvents()
         for number in keyspace.databases.indices { keyspace.databases[number].items.step(100) }
         finish()

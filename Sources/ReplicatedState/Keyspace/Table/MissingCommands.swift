@@ -29,9 +29,5 @@ enum MissingCommands {
                 + "MEMORY|PURGE MEMORY|STATS MODULE|LOAD MODULE|LOADEX MODULE|UNLOAD MONITOR PSYNC REPLCONF REPLICAOF RESTORE-ASKING "
                 + "SHUTDOWN SLAVEOF SLOWLOG SYNC"
         ),
-        (
-            "stream",
-            "XACK XAUTOCLAIM XCLAIM XGROUP XINFO XPENDING XREADGROUP"
-        ),
     ]
 }

@@ -3,10 +3,25 @@
 extension CommandTable {
     static let streams: [Command] = [
         Command(
+            "xack", -4, .stream, "5.0.0", [.write, .fast], keys: (1, 1, 1), specs: "RW update @1 0:1:0",
+            acl: "write stream fast",
+            "Acknowledge pending entries of a consumer group",
+            .data { k throws(CommandError) in try k.acknowledgeEntries() }),
+        Command(
             "xadd", -5, .stream, "5.0.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write stream fast", tips: "nondeterministic_output",
             "Appends a new entry to a stream",
             .data { k throws(CommandError) in try k.addEntry() }),
+        Command(
+            "xautoclaim", -6, .stream, "6.2.0", [.write, .fast], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
+            acl: "write stream fast", tips: "nondeterministic_output", conditional: .always,
+            "Find pending entries that have been idle, and give them to a consumer",
+            .data { k throws(CommandError) in try k.claimIdleEntries() }),
+        Command(
+            "xclaim", -6, .stream, "5.0.0", [.write, .fast], keys: (1, 1, 1), specs: "RW update @1 0:1:0",
+            acl: "write stream fast", tips: "nondeterministic_output", conditional: .always,
+            "Give pending entries to a consumer",
+            .data { k throws(CommandError) in try k.claimEntries() }),
         Command(
             "xdel", -3, .stream, "5.0.0", [.write, .fast], keys: (1, 1, 1), specs: "RW delete @1 0:1:0",
             acl: "write stream fast",
@@ -14,9 +29,72 @@ extension CommandTable {
                 + "may be different from the number of IDs passed in case certain IDs do not exist.",
             .data { k throws(CommandError) in try k.deleteEntries() }),
         Command(
+            "xgroup", -2, .stream, "5.0.0", [], acl: "slow",
+            "A container for commands that manage consumer groups", .container,
+            [
+                Command(
+                    "xgroup|create", -5, .stream, "5.0.0", [.write, .denyoom], keys: (2, 2, 1),
+                    specs: "RW insert @2 0:1:0", acl: "write stream slow",
+                    "Create a consumer group",
+                    .data { k throws(CommandError) in try k.placeGroup(creates: true) }),
+                Command(
+                    "xgroup|createconsumer", 5, .stream, "6.2.0", [.write, .denyoom], keys: (2, 2, 1),
+                    specs: "RW insert @2 0:1:0", acl: "write stream slow",
+                    "Create a consumer in a group",
+                    .data { k throws(CommandError) in try k.createConsumer() }),
+                Command(
+                    "xgroup|delconsumer", 5, .stream, "5.0.0", [.write], keys: (2, 2, 1),
+                    specs: "RW delete @2 0:1:0", acl: "write stream slow",
+                    "Delete a consumer, and drop its pending entries",
+                    .data { k throws(CommandError) in try k.deleteConsumer() }),
+                Command(
+                    "xgroup|destroy", 4, .stream, "5.0.0", [.write], keys: (2, 2, 1),
+                    specs: "RW delete @2 0:1:0", acl: "write stream slow",
+                    "Delete a consumer group",
+                    .data { k throws(CommandError) in try k.destroyGroup() }),
+                Command(
+                    "xgroup|help", 2, .stream, "5.0.0", [.loading, .stale], acl: "stream slow",
+                    "Show helpful text about the different subcommands",
+                    .server { s throws(CommandError) in s.help("xgroup") }),
+                Command(
+                    "xgroup|setid", -5, .stream, "5.0.0", [.write], keys: (2, 2, 1),
+                    specs: "RW update @2 0:1:0", acl: "write stream slow",
+                    "Set the id behind which a group delivers",
+                    .data { k throws(CommandError) in try k.placeGroup(creates: false) }),
+            ]),
+        Command(
+            "xinfo", -2, .stream, "5.0.0", [], acl: "slow", "A container for commands that describe streams",
+            .container,
+            [
+                Command(
+                    "xinfo|consumers", 4, .stream, "5.0.0", [.readonly], keys: (2, 2, 1),
+                    specs: "RO access @2 0:1:0", acl: "read stream slow", tips: "nondeterministic_output",
+                    "List the consumers of a group",
+                    .data { k throws(CommandError) in try k.describeConsumers() }),
+                Command(
+                    "xinfo|groups", 3, .stream, "5.0.0", [.readonly], keys: (2, 2, 1),
+                    specs: "RO access @2 0:1:0", acl: "read stream slow",
+                    "List the consumer groups of a stream",
+                    .data { k throws(CommandError) in try k.describeGroups() }),
+                Command(
+                    "xinfo|help", 2, .stream, "5.0.0", [.loading, .stale], acl: "stream slow",
+                    "Show helpful text about the different subcommands",
+                    .server { s throws(CommandError) in s.help("xinfo") }),
+                Command(
+                    "xinfo|stream", -3, .stream, "5.0.0", [.readonly], keys: (2, 2, 1),
+                    specs: "RO access @2 0:1:0", acl: "read stream slow",
+                    "Describe a stream",
+                    .data { k throws(CommandError) in try k.describeStream() }),
+            ]),
+        Command(
             "xlen", 2, .stream, "5.0.0", [.readonly, .fast], keys: (1, 1, 1), specs: "RO @1 0:1:0",
             acl: "read stream fast", "Return the number of entries in a stream",
             .data { k throws(CommandError) in try k.countEntries() }),
+        Command(
+            "xpending", -3, .stream, "5.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
+            acl: "read stream slow", tips: "nondeterministic_output",
+            "List the entries that a group has delivered and nobody has acknowledged",
+            .data { k throws(CommandError) in try k.pendingEntries() }),
         Command(
             "xrange", -4, .stream, "5.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read stream slow",
@@ -27,7 +105,12 @@ extension CommandTable {
             specs: "RO access @STREAMS:1 -1:1:2", acl: "read stream slow blocking",
             "Return never seen elements in multiple streams, with IDs greater than the ones reported by the "
                 + "caller for each stream. Can block.",
-            .data { k throws(CommandError) in try k.readStreams() }),
+            .data { k throws(CommandError) in try k.readStreams(asGroup: false) }),
+        Command(
+            "xreadgroup", -7, .stream, "5.0.0", [.write, .blocking, .movableKeys],
+            specs: "RO access @STREAMS:4 -1:1:2", acl: "write stream slow blocking", conditional: .always,
+            "Read new entries, or the own pending ones, as a consumer of a group. Can block.",
+            .data { k throws(CommandError) in try k.readStreams(asGroup: true) }),
         Command(
             "xrevrange", -4, .stream, "5.0.0", [.readonly], keys: (1, 1, 1), specs: "RO access @1 0:1:0",
             acl: "read stream slow",

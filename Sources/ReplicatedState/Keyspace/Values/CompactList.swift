@@ -42,7 +42,7 @@ enum CompactList {
         return elements
     }
 
-    private static func lengthWidth(_ count: Int) -> Int {
+    static func lengthWidth(_ count: Int) -> Int {
         if count <= 127 { return 1 }
         if count < 16_383 { return 2 }
         if count < 2_097_151 { return 3 }

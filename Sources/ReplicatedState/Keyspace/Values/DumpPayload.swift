@@ -4,7 +4,7 @@
 //
 //   A byte for the type, the value, the version in two bytes and the CRC-64 of all of it in eight, both
 //   little-endian. Collections are written element by element, as Redis writes the large ones, and strings
-//   without compression. What is read is all that Redis 4 to 7.0 writes but streams and modules: compressed
+//   without compression. What is read is all that Redis 4 to 7.0 writes but modules: compressed
 //   strings, and small collections as a ziplist, a listpack or an intset, which is one string.
 //
 //   A payload is a client's: each length is held against the bytes that are left, and nothing is reserved for
@@ -25,14 +25,15 @@ enum DumpPayload {
         case sortedZiplist = 12
         case hashZiplist = 13
         case listQuicklist = 14
+        case streamOld = 15
         case hashListpack = 16
         case sortedListpack = 17
         case listQuicklist2 = 18
+        case stream = 19
     }
 
     // MARK: Writing
 
-    /// A stream has no form here: it is empty.
     static func encode(_ value: Value) -> ByteString {
         var out = DumpWriter()
         switch value {
@@ -61,7 +62,7 @@ enum DumpPayload {
                 out.string(member)
                 out.littleEndian(score.bitPattern)
             }
-        case .stream: return .empty
+        case .stream(let stream): out.stream(stream)
         }
         out.littleEndian(UInt16(version))
         out.littleEndian(CRC64.of(out.bytes[...]))
@@ -106,6 +107,7 @@ enum DumpPayload {
                 guard object.set(field, value, limits: limits) else { throw BadData() }
             }
             return .hash(object)
+        case .stream, .streamOld: return .stream(try reader.stream(hasCounters: kind == .stream))
         case .sorted: return .sorted(try sorted(&reader, hash, limits))
         case .sortedZiplist, .sortedListpack:
             let object = SortedObject(hash: hash)
@@ -161,14 +163,14 @@ enum DumpPayload {
                 default: throw BadData()
                 }
             }
-        case .string, .sorted: throw BadData()
+        case .string, .sorted, .stream, .streamOld: throw BadData()
         }
         if all.isEmpty { throw BadData() }
         return all
     }
 }
 
-private struct DumpWriter {
+struct DumpWriter {
     var bytes: [UInt8] = []
 
     mutating func kind(_ kind: DumpPayload.Kind) { bytes.append(kind.rawValue) }
@@ -179,7 +181,9 @@ private struct DumpWriter {
         }
     }
 
-    mutating func length(_ count: Int) {
+    mutating func length(_ count: Int) { number(UInt64(count)) }
+
+    mutating func number(_ count: UInt64) {
         if count < 1 << 6 {
             bytes.append(UInt8(count))
         } else if count < 1 << 14 {
@@ -214,9 +218,9 @@ private struct DumpWriter {
     }
 }
 
-private struct DumpReader {
+struct DumpReader {
     private let bytes: [UInt8]
-    private let stringMaximum: Int
+    let stringMaximum: Int
     private var place = 0
 
     init(bytes: [UInt8], stringMaximum: Int) { (self.bytes, self.stringMaximum) = (bytes, stringMaximum) }
@@ -233,7 +237,7 @@ private struct DumpReader {
         return number
     }
 
-    private mutating func bigEndian(_ width: Int) throws(DumpPayload.BadData) -> UInt64 {
+    mutating func bigEndian(_ width: Int) throws(DumpPayload.BadData) -> UInt64 {
         var number: UInt64 = 0
         for _ in 0..<width { number = number << 8 | UInt64(try byte()) }
         return number
@@ -252,10 +256,16 @@ private struct DumpReader {
         }
     }
 
+    mutating func number() throws(DumpPayload.BadData) -> UInt64 {
+        let (number, isSpecial) = try length()
+        guard !isSpecial else { throw DumpPayload.BadData() }
+        return number
+    }
+
     /// How many there are, each of which takes a byte at least.
     mutating func count() throws(DumpPayload.BadData) -> Int {
-        let (number, isSpecial) = try length()
-        guard !isSpecial, number <= UInt64(bytes.count - place) else { throw DumpPayload.BadData() }
+        let number = try number()
+        guard number <= UInt64(bytes.count - place) else { throw DumpPayload.BadData() }
         return Int(number)
     }
 

@@ -23,8 +23,7 @@ package struct EntryID: Hashable, Comparable, Sendable {
     /// As it is stored, in the order of the ids.
     package var bytes: ByteString {
         var writer = CompactWriter()
-        writer.fixed(milliseconds)
-        writer.fixed(sequence)
+        writer.id(self)
         return ByteString(writer.bytes)
     }
 
@@ -55,6 +54,13 @@ final class StreamObject {
         let words: [ByteString]
 
         fileprivate var footprint: Int { words.reduce(64) { $0 &+ $1.count &+ 32 } }
+
+        /// Of its words, the same in every release; never 0.
+        var fingerprint: UInt64 {
+            var hash = StableHash()
+            for word in words { hash.combine(word.bytes) }
+            return hash.value >> 29 | 1
+        }
     }
 
     private var entries: ContiguousArray<Entry> = []
@@ -65,15 +71,23 @@ final class StreamObject {
     /// The last id as it was said, apart from the entries'.
     private var said = EntryID.least
     private(set) var footprint = 0
+    /// How many entries were deleted or trimmed, and the highest id that XDEL took. XADD changes neither.
+    var removed: Int64 = 0
+    var highestDeleted = EntryID.least
+    /// By their names; also those of which only records without a start are left.
+    private(set) var groups: [ByteString: StreamGroup] = [:]
 
     init() {}
 
     init(copying other: StreamObject) {
         entries = ContiguousArray(other.entries[other.start...])
-        (last, said, footprint) = (other.last, other.last, other.footprint)
+        (last, said, removed, highestDeleted) = (other.last, other.last, other.removed, other.highestDeleted)
+        (footprint, groups) = (other.footprint, other.groups.mapValues { StreamGroup(copying: $0) })
     }
 
     var count: Int { entries.count - start }
+    /// How many entries it was ever given.
+    var added: Int64 { removed &+ Int64(count) }
 
     subscript(index: Int) -> Entry { entries[start + index] }
 
@@ -88,10 +102,12 @@ final class StreamObject {
         return low - start
     }
 
-    func contains(_ id: EntryID) -> Bool {
+    func entry(_ id: EntryID) -> Entry? {
         let place = place(of: id)
-        return place < count && self[place].id == id
+        return place < count && self[place].id == id ? self[place] : nil
     }
+
+    func contains(_ id: EntryID) -> Bool { entry(id) != nil }
 
     /// Adds an entry, or replaces the one of the same id.
     func set(_ id: EntryID, _ words: [ByteString]) {
@@ -105,6 +121,7 @@ final class StreamObject {
         }
         footprint &+= entry.footprint
         last = max(last, id)
+        for group in groups.values { group.searchFrom = min(group.searchFrom, id) }
     }
 
     /// false: there was none.
@@ -134,6 +151,52 @@ final class StreamObject {
     /// The last id is what was said last or the last entry's, and nothing that only was there once: that depends on
     /// the order in which replicas heard of it.
     func settleLast() { last = count > 0 ? max(said, self[count - 1].id) : said }
+
+    // MARK: Consumer groups
+
+    func group(_ name: ByteString) -> StreamGroup? { groups[name].flatMap { $0.exists ? $0 : nil } }
+
+    var sortedGroups: [StreamGroup] { groups.values.sorted { $0.name < $1.name } }
+
+    func apply(_ record: GroupRecord, to name: ByteString) {
+        let known = groups[name]
+        let group = known ?? StreamGroup(name: name)
+        footprint -= known?.footprint ?? 0
+        group.apply(record)
+        switch record {
+        case .delivery(let id, _) where id < group.searchFrom, .done(let id, _) where id < group.searchFrom:
+            if let entry = entry(id), group.isDue(entry) { group.searchFrom = id }
+        default: break
+        }
+        if group.isEmpty { groups[name] = nil } else { footprint += group.footprint }
+        if known == nil, !group.isEmpty { groups[name] = group }
+    }
+
+    // MARK: As mutations
+
+    /// The name under which `removed` and `highestDeleted` are kept.
+    static let removalsName: ByteString = "-"
+
+    func removals(of key: ByteString) -> Mutation {
+        var writer = CompactWriter()
+        writer.id(highestDeleted)
+        writer.signed(removed)
+        return .setEntry(key, id: StreamObject.removalsName, ByteString(writer.bytes))
+    }
+
+    func setRemovals(_ value: ByteString?) {
+        var reader = CompactReader(value?.bytes ?? [])
+        highestDeleted = (try? reader.id()) ?? .least
+        removed = (try? reader.signed()) ?? 0
+    }
+
+    /// The mutations that make all of it but its entries.
+    func beyondEntries(of key: ByteString) -> [Mutation] {
+        var all: [Mutation] = [.setEntry(key, id: EntryID.least.bytes, last.bytes)]
+        if removed != 0 || highestDeleted != .least { all.append(removals(of: key)) }
+        for group in sortedGroups { all += group.records().map { $0.mutation(of: key, group.name) } }
+        return all
+    }
 }
 
 /// An entry's fields and values as one value of its id, as mutations and replicas have it.

@@ -313,6 +313,8 @@ package struct KeyspaceSettings: Sendable {
     var sortedListpackEntries = 128
     var sortedListpackValue = 64
     var listListpackSize = -2
+    /// An approximate bound of a stream trims so many entries at a time.
+    var streamNodeEntries = 100
     /// The longest string of a sparse HyperLogLog, in bytes.
     var hyperLogLogSparseBytes = 3000
     /// The longest string, in bytes.

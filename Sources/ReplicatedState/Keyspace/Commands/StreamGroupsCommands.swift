@@ -1,0 +1,211 @@
+// XGROUP, and the changes that all commands of consumer groups are made of.
+
+/// A group that a command changes, with its stream.
+struct OpenGroup {
+    let key: ByteString
+    let stream: StreamObject
+    let group: StreamGroup
+}
+
+extension Keyspace {
+    // MARK: Changes
+
+    mutating func change(_ open: OpenGroup, _ change: GroupRecord) {
+        open.stream.apply(change, to: open.group.name)
+        if isRecording { record(change.mutation(of: stored(open.key), open.group.name)) }
+    }
+
+    /// The command has changed the group. As in Redis, that disturbs nobody who watches or tracks the key.
+    mutating func finish(_ open: OpenGroup) {
+        changes &+= 1
+        if let index = databases[selected].items.index(of: open.key) { resized(at: index) }
+    }
+
+    /// The consumer is there now, and is made if it wasn't.
+    mutating func see(_ consumer: ByteString, _ open: OpenGroup) {
+        if open.group.consumers[consumer] == nil { notify(.stream, "xgroup-createconsumer", open.key) }
+        if open.group.consumers[consumer]?.seen != now { change(open, .consumer(consumer, seen: now)) }
+    }
+
+    /// Nothing up to the position is due any more.
+    mutating func move(_ open: OpenGroup, to position: StreamGroup.Position) {
+        let starts = open.group.starts
+        change(open, .start(position.id, read: position.read))
+        for start in starts where start.id != position.id { change(open, .start(start.id, read: nil)) }
+        if open.group.progress != nil { change(open, .progress(nil)) }
+    }
+
+    /// The entry is no longer pending, and doesn't become due by that. false: it wasn't pending.
+    @discardableResult
+    mutating func release(_ id: EntryID, _ open: OpenGroup) -> Bool {
+        guard let delivery = open.group.delivery(of: id) else { return false }
+        if delivery.fingerprint != 0, open.stream.entry(id)?.fingerprint == delivery.fingerprint {
+            change(open, .done(id, fingerprint: delivery.fingerprint))
+        }
+        change(open, .delivery(id, nil))
+        return true
+    }
+
+    /// Removes the record that an entry is done, with a delivery that it hides.
+    mutating func forgetDone(_ id: EntryID, _ open: OpenGroup) {
+        guard let done = open.group.done[id] else { return }
+        if open.group.deliveries[id]?.fingerprint == done { change(open, .delivery(id, nil)) }
+        change(open, .done(id, fingerprint: nil))
+    }
+
+    /// A value of a stream that is no entry comes from another replica, or from the log; nil: it is removed.
+    mutating func applyRecord(
+        _ name: ByteString, _ value: ByteString?, to key: ByteString, at index: Int, _ stream: StreamObject
+    ) {
+        if name == StreamObject.removalsName { return stream.setRemovals(value) }
+        guard let (group, record) = GroupRecord.read(name, value) else { return }
+        let before = stream.group(group).map { (start: $0.start, consumers: $0.consumers.count) }
+        stream.apply(record, to: group)
+        changes &+= 1
+        resized(at: index)
+        noteReady(key)
+        switch (record, before, stream.group(group)) {
+        case (_, nil, _?): notify(.stream, "xgroup-create", key)
+        case (_, _?, nil): notify(.stream, "xgroup-destroy", key)
+        case (.consumer, let old?, let new?) where new.consumers.count != old.consumers:
+            notify(.stream, value == nil ? "xgroup-delconsumer" : "xgroup-createconsumer", key)
+        // Under `strong` each delivery moves the start.
+        case (.start, let old?, let new?) where new.start != old.start && settings.hasReplicas:
+            notify(.stream, "xgroup-setid", key)
+        default: break
+        }
+    }
+
+    func admitGroups() throws(CommandError) {
+        guard strong.hasOlder else { return }
+        throw CommandError(
+            "a replica of this state runs mesh 0.1.0, which has no consumer groups: upgrade all replicas first"
+        )
+    }
+
+    // MARK: XGROUP
+
+    private mutating func groupsStream() throws(CommandError) -> StreamObject {
+        if let found = try streamToChange(arguments[2]) { return found.object }
+        throw CommandError(
+            "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the "
+                + "MKSTREAM option to create an empty stream automatically.")
+    }
+
+    /// The group that the fourth word names.
+    func namedGroup(of stream: StreamObject) throws(CommandError) -> OpenGroup {
+        guard let group = stream.group(arguments[3]) else {
+            throw CommandError(
+                code: "NOGROUP", "No such consumer group '", arguments[3], "' for key name '", arguments[2],
+                "'")
+        }
+        return OpenGroup(key: arguments[2], stream: stream, group: group)
+    }
+
+    /// CREATE and SETID.
+    mutating func placeGroup(creates: Bool) throws(CommandError) {
+        var (place, makes, read) = (5, false, StreamGroup.Position.unknown)
+        while place < arguments.count {
+            if creates, arguments[place].isWord("mkstream") {
+                makes = true
+            } else if arguments[place].isWord("entriesread"), place + 1 < arguments.count {
+                place += 1
+                read = try integer(place)
+                guard read >= -1 else { throw CommandError("value for ENTRIESREAD must be positive or -1") }
+            } else {
+                throw subcommandSyntax
+            }
+            place += 1
+        }
+        let stream: StreamObject? = makes ? try streamToChange(arguments[2])?.object : try groupsStream()
+        var open: OpenGroup?
+        if !creates, let stream { open = try namedGroup(of: stream) }
+        guard arguments.count <= (creates ? 8 : 7) else { throw subcommandSyntax }
+        let id: EntryID =
+            arguments[4] == "$"
+            ? stream?.last ?? .least : try Keyspace.streamID(arguments[4], sequence: 0, knowsEnds: !creates)
+        let position = StreamGroup.Position(id: id, read: read)
+        if let open { reset(open, to: position) } else { try create(at: position, stream) }
+        reply.ok()
+    }
+
+    var subcommandSyntax: CommandError {
+        CommandError(
+            "unknown subcommand or wrong number of arguments for '", arguments[1],
+            "'. Try \(arguments[0].text.uppercased()) HELP.")
+    }
+
+    private mutating func create(at position: StreamGroup.Position, _ found: StreamObject?)
+        throws(CommandError)
+    {
+        let (key, name, stream) = (arguments[2], arguments[3], found ?? StreamObject())
+        guard stream.group(name) == nil else {
+            throw CommandError(coded: "BUSYGROUP Consumer Group name already exists")
+        }
+        try admitGroups()
+        if found == nil { put(.stream(stream), under: key, expiry: Item.never) }
+        let open = OpenGroup(key: key, stream: stream, group: stream.groups[name] ?? StreamGroup(name: name))
+        // What one replica wrote while another destroyed a group of this name.
+        for removal in open.group.records(removing: true) { change(open, removal) }
+        change(open, .start(position.id, read: position.read))
+        finish(open)
+        notify(.stream, "xgroup-create", key)
+    }
+
+    /// All behind the position is due again.
+    private mutating func reset(_ open: OpenGroup, to position: StreamGroup.Position) {
+        for id in open.group.done.keys.filter({ $0 > position.id }).sorted() { forgetDone(id, open) }
+        for place in open.group.pending.places(from: position.id) {
+            let id = open.group.pending[place]
+            guard id > position.id, var delivery = open.group.delivery(of: id), delivery.fingerprint != 0
+            else { continue }
+            delivery.fingerprint = 0
+            change(open, .delivery(id, delivery))
+        }
+        move(open, to: position)
+        finish(open)
+        noteReady(open.key)
+        notify(.stream, "xgroup-setid", open.key)
+    }
+
+    mutating func destroyGroup() throws(CommandError) {
+        let stream = try groupsStream()
+        guard let open = try? namedGroup(of: stream) else { return reply.integer(0) }
+        for removal in open.group.records(removing: true) { change(open, removal) }
+        finish(open)
+        noteReady(open.key)
+        notify(.stream, "xgroup-destroy", open.key)
+        reply.integer(1)
+    }
+
+    mutating func createConsumer() throws(CommandError) {
+        let stream = try groupsStream()
+        let open = try namedGroup(of: stream)
+        guard open.group.consumers[arguments[4]] == nil else { return reply.integer(0) }
+        see(arguments[4], open)
+        finish(open)
+        reply.integer(1)
+    }
+
+    mutating func deleteConsumer() throws(CommandError) {
+        let stream = try groupsStream()
+        let open = try namedGroup(of: stream)
+        guard let pending = open.group.consumers[arguments[4]]?.pending else { return reply.integer(0) }
+        for place in 0..<pending.count { release(pending[place], open) }
+        change(open, .consumer(arguments[4], seen: nil))
+        finish(open)
+        notify(.stream, "xgroup-delconsumer", open.key)
+        reply.integer(pending.count)
+    }
+}
+
+extension CommandError {
+    /// As C has it, a word ends at its first zero byte.
+    fileprivate init(code: String, _ parts: ByteString...) {
+        text = ByteString(Array((code + " ").utf8) + parts.flatMap { $0.bytes.prefix { $0 != 0 } })
+    }
+
+    static func noGroup(_ key: ByteString, _ group: ByteString, _ more: ByteString = "") -> CommandError {
+        CommandError(code: "NOGROUP", "No such key '", key, "' or consumer group '", group, "'", more)
+    }
+}

@@ -1,0 +1,204 @@
+// Entries that a consumer group has delivered: XACK, XPENDING, XCLAIM, XAUTOCLAIM.
+
+extension Keyspace {
+    /// The group that the second and third word name.
+    private mutating func pendingGroup() throws(CommandError) -> OpenGroup {
+        guard let stream = try streamToRead(arguments[1]), let group = stream.group(arguments[2]) else {
+            throw .noGroup(arguments[1], arguments[2])
+        }
+        return OpenGroup(key: arguments[1], stream: stream, group: group)
+    }
+
+    mutating func acknowledgeEntries() throws(CommandError) {
+        guard let stream = try streamToRead(arguments[1]), let group = stream.group(arguments[2]) else {
+            return reply.integer(0)
+        }
+        let open = OpenGroup(key: arguments[1], stream: stream, group: group)
+        var ids: [EntryID] = []
+        for word in arguments[3...] { ids.append(try Keyspace.streamID(word, sequence: 0)) }
+        var count = 0
+        for id in ids where release(id, open) { count += 1 }
+        if count > 0 { finish(open) }
+        reply.integer(count)
+    }
+
+    // MARK: XPENDING
+
+    mutating func pendingEntries() throws(CommandError) {
+        guard arguments.count > 3 else { return summarizePending(try pendingGroup().group) }
+        guard (6...9).contains(arguments.count) else { throw .syntax }
+        var (first, idle): (Int, Int64) = (3, 0)
+        if arguments[3].isWord("idle") {
+            (first, idle) = (5, try integer(4))
+            guard arguments.count >= 8 else { throw .syntax }
+        }
+        let most = max(try integer(first + 2), 0)
+        let (start, end) = (try bound(first, isStart: true), try bound(first + 1, isStart: false))
+        let group = try pendingGroup().group
+        var pending = group.pending
+        if first + 3 < arguments.count {
+            pending = group.consumers[arguments[first + 3]]?.pending ?? EntryIDs()
+        }
+        var found: [(EntryID, StreamGroup.Delivery)] = []
+        for place in pending.places(from: start, through: end) {
+            guard found.count < most else { break }
+            let id = pending[place]
+            if let delivery = group.delivery(of: id), isIdle(delivery, for: idle) {
+                found.append((id, delivery))
+            }
+        }
+        reply.array(found.count)
+        for (id, delivery) in found {
+            reply.array(4)
+            reply.bulk(id.text)
+            reply.bulk(delivery.consumer)
+            reply.integer(max(now &- delivery.time, 0))
+            reply.integer(delivery.count)
+        }
+    }
+
+    private mutating func summarizePending(_ group: StreamGroup) {
+        reply.array(4)
+        reply.integer(group.pending.count)
+        guard group.pending.count > 0 else {
+            reply.null()
+            reply.null()
+            return reply.nullArray()
+        }
+        reply.bulk(group.pending[0].text)
+        reply.bulk(group.pending[group.pending.count - 1].text)
+        let busy = group.sortedConsumers.filter { $0.consumer.pending.count > 0 }
+        reply.array(busy.count)
+        for (name, consumer) in busy {
+            reply.array(2)
+            reply.bulk(name)
+            reply.bulk(integer: Int64(consumer.pending.count))
+        }
+    }
+
+    private func isIdle(_ delivery: StreamGroup.Delivery, for least: Int64) -> Bool {
+        least == 0 || now &- delivery.time >= least
+    }
+
+    // MARK: Claiming
+
+    private struct Claim {
+        var time: Int64
+        /// Below 0: one more than before.
+        var count: Int64 = -1
+        var isJustID = false
+    }
+
+    private func claimNumber(_ place: Int, _ what: String) throws(CommandError) -> Int64 {
+        guard let number = arguments[place].integer else {
+            throw CommandError("Invalid \(what) argument for \(commandName.uppercased())")
+        }
+        return number
+    }
+
+    /// Gives an entry to the consumer of the fourth word.
+    private mutating func take(_ entry: StreamObject.Entry, _ claim: Claim, _ open: OpenGroup) {
+        see(arguments[3], open)
+        let count = open.group.delivery(of: entry.id)?.count ?? 1
+        // It stays due if it was, and else stays delivered.
+        let isRecorded = entry.id > open.group.start && !open.group.isDue(entry)
+        let delivery = StreamGroup.Delivery(
+            consumer: arguments[3], time: claim.time,
+            count: claim.count >= 0 ? claim.count : claim.isJustID ? count : count &+ 1,
+            fingerprint: isRecorded ? entry.fingerprint : 0)
+        change(open, .delivery(entry.id, delivery))
+        if open.group.done[entry.id] != nil { change(open, .done(entry.id, fingerprint: nil)) }
+    }
+
+    private mutating func write(claimed entries: [StreamObject.Entry], _ claim: Claim) {
+        reply.array(entries.count)
+        for entry in entries { if claim.isJustID { reply.bulk(entry.id.text) } else { write(entry) } }
+    }
+
+    mutating func claimEntries() throws(CommandError) {
+        let open = try pendingGroup()
+        let idle = max(try claimNumber(4, "min-idle-time"), 0)
+        var (ids, place): ([EntryID], Int) = ([], 5)
+        while place < arguments.count, let id = try? Keyspace.streamID(arguments[place], sequence: 0) {
+            ids.append(id)
+            place += 1
+        }
+        var (claim, forces, last) = (Claim(time: now), false, EntryID.least)
+        while place < arguments.count {
+            let (word, hasMore) = (arguments[place], place + 1 < arguments.count)
+            place += 1
+            if word.isWord("force") || word.isWord("justid") {
+                if word.isWord("force") { forces = true } else { claim.isJustID = true }
+                continue
+            } else if word.isWord("idle"), hasMore {
+                claim.time = now &- (try claimNumber(place, "IDLE option"))
+            } else if word.isWord("time"), hasMore {
+                claim.time = try claimNumber(place, "TIME option")
+            } else if word.isWord("retrycount"), hasMore {
+                claim.count = try claimNumber(place, "RETRYCOUNT option")
+            } else if word.isWord("lastid"), hasMore {
+                last = try Keyspace.streamID(arguments[place], sequence: 0)
+            } else {
+                throw CommandError("Unrecognized XCLAIM option '", word, "'")
+            }
+            place += 1
+        }
+        if claim.time < 0 || claim.time > now { claim.time = now }
+        if last > open.group.position.id {
+            move(open, to: StreamGroup.Position(id: last, read: open.group.position.read))
+        }
+        var claimed: [StreamObject.Entry] = []
+        for id in ids {
+            guard let entry = open.stream.entry(id) else {
+                release(id, open)
+                continue
+            }
+            guard open.group.delivery(of: id).map({ isIdle($0, for: idle) }) ?? forces else { continue }
+            take(entry, claim, open)
+            claimed.append(entry)
+        }
+        finish(open)
+        write(claimed: claimed, claim)
+    }
+
+    mutating func claimIdleEntries() throws(CommandError) {
+        let idle = max(try claimNumber(4, "min-idle-time"), 0)
+        let start = try bound(5, isStart: true)
+        var (claim, most, place) = (Claim(time: now), 100, 6)
+        while place < arguments.count {
+            if arguments[place].isWord("count"), place + 1 < arguments.count {
+                place += 1
+                most = Int(arguments[place].integer ?? 0)
+                guard (1...Int.max / 16).contains(most) else { throw CommandError("COUNT must be > 0") }
+            } else if arguments[place].isWord("justid") {
+                claim.isJustID = true
+            } else {
+                throw .syntax
+            }
+            place += 1
+        }
+        let open = try pendingGroup()
+        var (claimed, deleted): ([StreamObject.Entry], [EntryID]) = ([], [])
+        // Each wanted entry pays for a look at ten.
+        var (next, looks) = (open.group.pending.places(from: start).lowerBound, most * 10)
+        while next < open.group.pending.count, looks > 0, claimed.count + deleted.count < most {
+            let id = open.group.pending[next]
+            looks -= 1
+            guard let entry = open.stream.entry(id) else {
+                release(id, open)
+                deleted.append(id)
+                continue
+            }
+            next += 1
+            guard let delivery = open.group.delivery(of: id), isIdle(delivery, for: idle) else { continue }
+            take(entry, claim, open)
+            claimed.append(entry)
+        }
+        finish(open)
+        reply.array(3)
+        reply.bulk((next < open.group.pending.count ? open.group.pending[next] : .least).text)
+        write(claimed: claimed, claim)
+        reply.array(deleted.count)
+        for id in deleted { reply.bulk(id.text) }
+    }
+}

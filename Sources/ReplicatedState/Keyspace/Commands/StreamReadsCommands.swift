@@ -1,0 +1,255 @@
+// XREAD and XREADGROUP, at once or after a wait.
+
+/// What XREADGROUP asks of each of its streams.
+struct GroupRead {
+    var group: ByteString
+    var consumer: ByteString
+    var count: Int
+    var needsAcknowledgement: Bool
+}
+
+extension Keyspace {
+    private struct ReadOptions {
+        /// 0: all there are.
+        var count = 0
+        var block: Int64?
+        var member: (group: ByteString, consumer: ByteString)?
+        var needsAcknowledgement = true
+        /// Where the keys begin.
+        var keys = 0
+    }
+
+    /// A read that has waited gets so many entries at most, unless it says COUNT.
+    private static let entriesAfterWait = 1_000
+
+    private func readOptions(asGroup: Bool) throws(CommandError) -> ReadOptions {
+        var (options, place) = (ReadOptions(), 1)
+        while options.keys == 0 {
+            guard place < arguments.count else { throw .syntax }
+            let (word, more) = (arguments[place], arguments.count - place - 1)
+            if word.isWord("count"), more > 0 {
+                options.count = Int(max(try integer(place + 1), 0))
+            } else if word.isWord("block"), more > 0 {
+                if isInScript {
+                    throw CommandError(
+                        "", arguments[0], " command is not allowed with BLOCK option from scripts")
+                }
+                guard let given = arguments[place + 1].integer else {
+                    throw CommandError("timeout is not an integer or out of range")
+                }
+                guard given >= 0 else { throw CommandError("timeout is negative") }
+                options.block = given
+            } else if word.isWord("streams"), more > 0 {
+                guard more % 2 == 0 else {
+                    throw CommandError(
+                        "Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified."
+                    )
+                }
+                options.keys = place + 1
+            } else if word.isWord("noack") || word.isWord("group") && more > 1 {
+                guard asGroup else {
+                    throw CommandError(
+                        "The \(word.text.uppercased()) option is only supported by XREADGROUP. "
+                            + "You called XREAD instead.")
+                }
+                if word.isWord("group") {
+                    options.member = (arguments[place + 1], arguments[place + 2])
+                    place += 1
+                } else {
+                    options.needsAcknowledgement = false
+                    place -= 1
+                }
+            } else {
+                throw .syntax
+            }
+            place += 2
+        }
+        if asGroup, options.member == nil { throw CommandError("Missing GROUP option for XREADGROUP") }
+        return options
+    }
+
+    /// The group that these words read as; nil: they are no XREADGROUP.
+    mutating func group(readBy words: ContiguousArray<ByteString>) -> ByteString? {
+        guard words.first?.isWord("xreadgroup") == true else { return nil }
+        let before = arguments
+        defer { arguments = before }
+        arguments = words
+        return (try? readOptions(asGroup: true))?.member?.group
+    }
+
+    mutating func readStreams(asGroup: Bool) throws(CommandError) {
+        let options = try readOptions(asGroup: asGroup)
+        let number = (arguments.count - options.keys) / 2
+        let keys = Array(arguments[options.keys..<options.keys + number])
+        var streams: [(key: ByteString, object: StreamObject?, after: EntryID)] = []
+        for (key, position) in zip(keys, arguments.suffix(number)) {
+            let object = try streamToRead(key)
+            if let member = options.member, object?.group(member.group) == nil {
+                throw .noGroup(key, member.group, " in XREADGROUP with GROUP option")
+            }
+            streams.append((key, object, try Keyspace.position(position, object, asGroup: asGroup)))
+        }
+        let most = options.count == 0 ? Int.max : options.count
+        var read = options.member.map {
+            GroupRead(
+                group: $0.group, consumer: $0.consumer, count: most,
+                needsAcknowledgement: options.needsAcknowledgement)
+        }
+        // The head stands before the streams, and is known after them: a key may be named twice.
+        let start = reply.bytes.count
+        var served = 0
+        for (key, object, after) in streams {
+            guard let object else { continue }
+            if let read {
+                if deliver(read, of: key, object, after: after) { served += 1 }
+            } else if write(object, of: key, after: after, count: most) {
+                served += 1
+            }
+        }
+        guard served == 0 else { return insertHead(served, at: start) }
+        guard let block = options.block, mayWait else { return reply.nullArray() }
+        let count = options.count == 0 ? Keyspace.entriesAfterWait : most
+        read?.count = count
+        let after: [ByteString: EntryID] = Dictionary(streams.map { ($0.key, $0.after) }) { first, _ in first
+        }
+        wait = Wait(
+            keys: keys, purpose: read.map { .readGroup($0) } ?? .read(after: after, count: count),
+            timeout: block)
+    }
+
+    /// `>` is the greatest id.
+    private static func position(
+        _ text: ByteString, _ object: StreamObject?, asGroup: Bool
+    ) throws(CommandError) -> EntryID {
+        if text == "$" {
+            guard asGroup else { return object?.last ?? .least }
+            throw CommandError(
+                "The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this "
+                    + "consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just "
+                    + "return an empty result set.")
+        }
+        guard text == ">" else { return try streamID(text, sequence: 0) }
+        guard !asGroup else { return .greatest }
+        throw CommandError(
+            "The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."
+        )
+    }
+
+    // MARK: Answering
+
+    private mutating func insertHead(_ streams: Int, at start: Int) {
+        reply.bytes.insert(contentsOf: "\(reply.isRESP3 ? "%" : "*")\(streams)\r\n".utf8, at: start)
+    }
+
+    private mutating func writeHead(of key: ByteString, entries: Int) {
+        if !reply.isRESP3 { reply.array(2) }
+        reply.bulk(key)
+        reply.array(entries)
+    }
+
+    /// false: there is nothing behind the id.
+    private mutating func write(_ object: StreamObject, of key: ByteString, after: EntryID, count: Int)
+        -> Bool
+    {
+        let places = ((after.next.map(object.place) ?? object.count)..<object.count).prefix(count)
+        guard !places.isEmpty else { return false }
+        writeHead(of: key, entries: places.count)
+        for place in places { write(object[place]) }
+        return true
+    }
+
+    /// Delivers what is due, or what is pending at the consumer behind an id. false: nothing is due.
+    private mutating func deliver(
+        _ read: GroupRead, of key: ByteString, _ object: StreamObject, after: EntryID
+    ) -> Bool {
+        guard let group = object.group(read.group) else { return false }
+        let open = OpenGroup(key: key, stream: object, group: group)
+        if let first = after.next {
+            see(read.consumer, open)
+            deliverAgain(read, from: first, open)
+        } else {
+            let places = object.due(for: group, atMost: read.count)
+            guard !places.isEmpty else { return false }
+            see(read.consumer, open)
+            deliver(places, read, open)
+        }
+        finish(open)
+        return true
+    }
+
+    private mutating func deliver(_ places: [Int], _ read: GroupRead, _ open: OpenGroup) {
+        let (stream, unknown) = (open.stream, StreamGroup.Position.unknown)
+        var position = open.group.position
+        writeHead(of: open.key, entries: places.count)
+        for place in places {
+            let entry = stream[place]
+            write(entry)
+            if entry.id > position.id {
+                let isCounted = position.read != unknown && !stream.hasGap(from: entry.id)
+                position.read = isCounted ? position.read &+ 1 : stream.countAdded(through: entry.id)
+                position.id = entry.id
+            }
+            let fingerprint = settings.hasReplicas ? entry.fingerprint : 0
+            if read.needsAcknowledgement {
+                let delivery = StreamGroup.Delivery(
+                    consumer: read.consumer, time: now, count: 1, fingerprint: fingerprint)
+                change(open, .delivery(entry.id, delivery))
+            } else if settings.hasReplicas {
+                change(open, .done(entry.id, fingerprint: fingerprint))
+            }
+        }
+        if settings.hasReplicas { return change(open, .progress(position)) }
+        // A state that was eventual may have further due entries below the highest delivered one.
+        position.id = stream[places[places.count - 1]].id
+        move(open, to: position)
+    }
+
+    private mutating func deliverAgain(_ read: GroupRead, from first: EntryID, _ open: OpenGroup) {
+        let pending = open.group.consumers[read.consumer]?.pending ?? EntryIDs()
+        let places = pending.places(from: first).prefix(read.count)
+        writeHead(of: open.key, entries: places.count)
+        for id in places.map({ pending[$0] }) {
+            guard let entry = open.stream.entry(id), var delivery = open.group.delivery(of: id) else {
+                reply.array(2)
+                reply.bulk(id.text)
+                reply.nullArray()
+                continue
+            }
+            write(entry)
+            (delivery.time, delivery.count) = (now, delivery.count &+ 1)
+            change(open, .delivery(id, delivery))
+        }
+    }
+
+    // MARK: After a wait
+
+    /// Answers a XREAD that waited; false: there is nothing for it.
+    mutating func serve(_ object: StreamObject, of key: ByteString, after: EntryID, count: Int) -> Bool {
+        let start = reply.bytes.count
+        guard write(object, of: key, after: after, count: count) else { return false }
+        insertHead(1, at: start)
+        return true
+    }
+
+    /// Answers a XREADGROUP that waited; false: there is nothing for it.
+    mutating func serve(_ read: GroupRead, from key: ByteString) -> Bool {
+        let start = reply.bytes.count
+        if let index = find(key), case .stream(let object) = value(at: index), object.group(read.group) != nil
+        {
+            guard deliver(read, of: key, object, after: .greatest) else { return false }
+            insertHead(1, at: start)
+        } else if let error = loss(of: read.group, key, in: selected) {
+            reply.error(error.text)
+        }
+        return true
+    }
+
+    /// What a reader that waited is told once its stream or its group is gone; nil: both are there.
+    func loss(of group: ByteString, _ key: ByteString, in database: Int) -> CommandError? {
+        guard case .stream(let object)? = databases[database].items[key]?.value else {
+            return CommandError(coded: "UNBLOCKED the stream key no longer exists")
+        }
+        guard object.group(group) == nil else { return nil }
+        return CommandError(coded: "NOGROUP the consumer group this client was blocked on no longer exists")
+    }
+}

@@ -1,0 +1,127 @@
+// Under `consistency: strong`: clients that have waited for a key, and ask the leader again.
+//
+// Theory of operation
+//
+//   Redis serves a waiting client before the next command runs. Here that takes a further request to the leader, so the
+//   client that brought the element is answered only when the waiting clients of its own replica have been. From its answer
+//   on nobody sees the element. A waiting client at another replica takes it a moment later.
+
+import Primitives
+
+struct Wakeups {
+    struct Woken {
+        let database: Int
+        let keys: [ByteString]
+        /// That of XREADGROUP.
+        let group: ByteString?
+    }
+
+    struct Held {
+        let client: ClientID
+        let answer: GroupAnswer
+        var waiters: [ClientID]
+        /// How many more moved elements it follows to their next waiting client.
+        var moves = 16
+    }
+
+    /// The clients whose second request is on its way, and what they waited for. Never walked in its own order.
+    var woken: [ClientID: Woken] = [:]
+    var held: [Held] = []
+}
+
+extension StateServer {
+    /// How many of the clients that wait so for the key could be served now.
+    func supply(
+        of key: ByteString, in database: Int, _ kind: Value.Kind, _ group: ByteString?, atMost most: Int = 1
+    ) -> Int {
+        let value = keyspace.databases[database].items[key]?.value
+        guard let group else { return value?.kind == kind ? value?.elements ?? 0 : 0 }
+        // All learn that the stream or the group is gone.
+        guard case .stream(let stream)? = value, let found = stream.group(group) else { return .max }
+        return stream.due(for: found, atMost: most).count
+    }
+
+    /// What the client waits for is there, or was a moment ago.
+    mutating func askAgain(_ client: StateClient) {
+        guard let blocked = client.blocked, case .ask(_, let group) = blocked.wait.purpose else { return }
+        wakeups.woken[client.id] = Wakeups.Woken(
+            database: blocked.database, keys: blocked.wait.keys, group: group)
+        leaveLines(client)
+        list(client)
+    }
+
+    /// The leader's answer is committed, and what it changed is in the keyspace here.
+    package mutating func answer(_ id: ClientID, _ answer: GroupAnswer, now: Now) {
+        setTime(now)
+        if wakeups.woken.isEmpty {
+            deliver(answer, to: id)
+        } else if let woken = wakeups.woken[id] {
+            answerWoken(id, woken, answer)
+        } else {
+            let waiters = wokenClients(for: sentWords(of: id))
+            guard waiters.isEmpty else {
+                return wakeups.held.append(Wakeups.Held(client: id, answer: answer, waiters: waiters))
+            }
+            deliver(answer, to: id)
+        }
+        finish()
+    }
+
+    private mutating func answerWoken(_ id: ClientID, _ woken: Wakeups.Woken, _ given: GroupAnswer) {
+        var answer = given
+        if let group = woken.group, answer.replies.first?.first == UInt8(ascii: "-") {
+            for key in woken.keys {
+                guard let loss = keyspace.loss(of: group, key, in: woken.database) else { continue }
+                answer.replies[0] = [UInt8(ascii: "-")] + loss.text.bytes + [13, 10]
+            }
+        }
+        let words = sentWords(of: id)
+        let moves =
+            answer.waiting == nil && words.count > 2
+            && (words[0].isWord("blmove") || words[0].isWord("brpoplpush"))
+        wakeups.woken[id] = nil
+        deliver(answer, to: id)
+        pass(woken, of: id, to: moves ? wokenClients(for: [words[2]]) : [])
+    }
+
+    /// The client is gone, or its request didn't go to the leader.
+    mutating func forgetWakeup(of id: ClientID) {
+        if let woken = wakeups.woken.removeValue(forKey: id) { pass(woken, of: id, to: []) }
+    }
+
+    /// What a woken client has left goes to the next in line, and answers that waited for it leave.
+    private mutating func pass(_ woken: Wakeups.Woken, of id: ClientID, to next: [ClientID]) {
+        for key in woken.keys { keyspace.ready.append((woken.database, key)) }
+        serveReady()
+        var free: [Wakeups.Held] = []
+        wakeups.held = wakeups.held.compactMap { held in
+            guard held.waiters.contains(id) else { return held }
+            var held = held
+            held.waiters.removeAll { $0 == id }
+            if !next.isEmpty, held.moves > 0 {
+                (held.waiters, held.moves) = (held.waiters + next, held.moves - 1)
+            }
+            if held.waiters.isEmpty { free.append(held) }
+            return held.waiters.isEmpty ? nil : held
+        }
+        for held in free { deliver(held.answer, to: held.client) }
+    }
+
+    /// All words of the client's requests that are on their way.
+    private func sentWords(of id: ClientID) -> [ByteString] {
+        guard let client = clients[id], case .sent(let count) = client.asking else { return [] }
+        return client.postponed.prefix(count).flatMap(\.words)
+            + (client.transaction?.calls.flatMap(\.arguments) ?? [])
+    }
+
+    private func wokenClients(for words: [ByteString]) -> [ClientID] {
+        let named = Set(words)
+        return wakeups.woken.filter { $0.value.keys.contains(where: named.contains) }.map(\.key).sorted()
+    }
+
+    /// Whether a write may wake a client here; a read behind it in the pipeline then waits for its answer.
+    func mayWake(_ call: PostponedCall, in database: Int) -> Bool {
+        guard call.way == .leader, !keyspace.databases[database].waiting.isEmpty else { return false }
+        return call.words.dropFirst().contains { keyspace.databases[database].waiting.index(of: $0) != nil }
+    }
+}

@@ -1,0 +1,182 @@
+// A stream in a dump.
+//
+// Theory of operation
+//
+//   Entries stand in nodes: the first id, and a listpack. That begins with the numbers of live and of deleted entries, the
+//   common fields behind their number, and 0. Each entry has flags (1: deleted, 2: the common fields), its id less the
+//   node's, its words, and how many elements these were. Then come the length, the last id, since Redis 7.0 the counters,
+//   and the groups, each with its pending entries and its consumers.
+
+extension DumpWriter {
+    mutating func stream(_ stream: StreamObject) {
+        kind(.stream)
+        let firsts = stride(from: 0, to: stream.count, by: 100)
+        length(firsts.underestimatedCount)
+        for first in firsts {
+            string(stream[first].id.bytes)
+            string(DumpWriter.node((first..<min(first + 100, stream.count)).map { stream[$0] }))
+        }
+        length(stream.count)
+        for id in [stream.last, stream.count > 0 ? stream[0].id : .least, stream.highestDeleted] {
+            self.id(id)
+        }
+        number(UInt64(bitPattern: stream.added))
+        let groups = stream.sortedGroups.filter(\.exists)
+        length(groups.count)
+        for group in groups { self.group(group, of: stream) }
+    }
+
+    private mutating func id(_ id: EntryID) {
+        number(id.milliseconds)
+        number(id.sequence)
+    }
+
+    private mutating func group(_ group: StreamGroup, of stream: StreamObject) {
+        var position = group.position
+        // The format has one id: it stands before an entry that came late, so that none is left out.
+        if let due = stream.due(for: group, atMost: 1).first, stream[due].id <= position.id {
+            position = StreamGroup.Position(id: stream[due].id.previous ?? .least, read: -1)
+        }
+        string(group.name)
+        id(position.id)
+        number(UInt64(bitPattern: position.read))
+        length(group.pending.count)
+        for place in 0..<group.pending.count {
+            let delivery = group.delivery(of: group.pending[place])
+            bytes += group.pending[place].bytes.bytes
+            littleEndian(delivery?.time ?? 0)
+            number(UInt64(bitPattern: delivery?.count ?? 0))
+        }
+        length(group.consumers.count)
+        for (name, consumer) in group.sortedConsumers {
+            string(name)
+            littleEndian(consumer.seen ?? 0)
+            length(consumer.pending.count)
+            for place in 0..<consumer.pending.count { bytes += consumer.pending[place].bytes.bytes }
+        }
+    }
+
+    /// A listpack without common fields.
+    private static func node(_ entries: [StreamObject.Entry]) -> ByteString {
+        var (body, count) = (DumpWriter(), 0)
+        func end(_ width: Int) {
+            let groups = CompactList.lengthWidth(width)
+            for group in (0..<groups).reversed() {
+                body.bytes.append(UInt8(width >> (7 * group) & 127) | (group == groups - 1 ? 0 : 128))
+            }
+            count += 1
+        }
+        func add(_ number: UInt64) {
+            body.bytes.append(number < 128 ? UInt8(number) : 0xF4)
+            if number >= 128 { body.littleEndian(number) }
+            end(number < 128 ? 1 : 9)
+        }
+        for number in [entries.count, 0, 0, 0] { add(UInt64(number)) }
+        for entry in entries {
+            add(0)
+            add(entry.id.milliseconds &- entries[0].id.milliseconds)
+            add(entry.id.sequence &- entries[0].id.sequence)
+            add(UInt64(entry.words.count / 2))
+            for word in entry.words {
+                body.bytes.append(word.count < 64 ? 0x80 | UInt8(word.count) : 0xF0)
+                if word.count >= 64 { body.littleEndian(UInt32(truncatingIfNeeded: word.count)) }
+                body.bytes += word.bytes
+                end(word.count + (word.count < 64 ? 1 : 5))
+            }
+            add(UInt64(entry.words.count + 4))
+        }
+        var head = DumpWriter()
+        head.littleEndian(UInt32(truncatingIfNeeded: body.bytes.count + 7))
+        head.littleEndian(UInt16(clamping: count))
+        return ByteString(head.bytes + body.bytes + [0xFF])
+    }
+}
+
+extension DumpReader {
+    private typealias BadData = DumpPayload.BadData
+
+    mutating func stream(hasCounters: Bool) throws(DumpPayload.BadData) -> StreamObject {
+        let stream = StreamObject()
+        for _ in 0..<(try count()) {
+            guard let first = EntryID(try string()) else { throw BadData() }
+            try DumpReader.add(try CompactList.listpack(try string().bytes), from: first, to: stream)
+            // Common fields stand once in the dump, and in each entry here.
+            guard stream.footprint / 16 <= stringMaximum else { throw BadData() }
+        }
+        guard try number() == UInt64(stream.count) else { throw BadData() }
+        stream.setLast(try id())
+        if hasCounters {
+            _ = try id()
+            stream.highestDeleted = try id()
+            stream.removed = Int64(bitPattern: try number()) &- Int64(stream.count)
+        }
+        for _ in 0..<(try count()) {
+            let (name, start) = (try string(), try id())
+            let read = hasCounters ? Int64(bitPattern: try number()) : stream.countAdded(through: start)
+            guard stream.groups[name] == nil else { throw BadData() }
+            stream.apply(.start(start, read: read), to: name)
+            try pending(of: name, stream)
+        }
+        return stream
+    }
+
+    private mutating func id() throws(BadData) -> EntryID {
+        EntryID(milliseconds: try number(), sequence: try number())
+    }
+
+    private mutating func rawID() throws(BadData) -> EntryID {
+        EntryID(milliseconds: try bigEndian(8), sequence: try bigEndian(8))
+    }
+
+    private mutating func pending(of group: ByteString, _ stream: StreamObject) throws(BadData) {
+        var ownerless: [EntryID: StreamGroup.Delivery] = [:]
+        for _ in 0..<(try count()) {
+            let (id, time, count) = (try rawID(), try littleEndian(8), try number())
+            ownerless[id] = StreamGroup.Delivery(
+                consumer: .empty, time: Int64(bitPattern: time), count: Int64(bitPattern: count),
+                fingerprint: 0)
+        }
+        for _ in 0..<(try count()) {
+            let name = try string()
+            stream.apply(.consumer(name, seen: Int64(bitPattern: try littleEndian(8))), to: group)
+            for _ in 0..<(try count()) {
+                let id = try rawID()
+                guard var delivery = ownerless.removeValue(forKey: id) else { throw BadData() }
+                delivery.consumer = name
+                stream.apply(.delivery(id, delivery), to: group)
+            }
+        }
+        guard ownerless.isEmpty else { throw BadData() }
+    }
+
+    private static func add(_ node: [ByteString], from first: EntryID, to stream: StreamObject)
+        throws(BadData)
+    {
+        var rest = node[...]
+        func number() throws(BadData) -> UInt64 {
+            guard let number = rest.popFirst()?.integer else { throw BadData() }
+            return UInt64(bitPattern: number)
+        }
+        func take(_ count: UInt64) throws(BadData) -> [ByteString] {
+            guard count <= rest.count else { throw BadData() }
+            defer { rest = rest.dropFirst(Int(count)) }
+            return Array(rest.prefix(Int(count)))
+        }
+        _ = try take(2)
+        let common = try take(try number())
+        guard try number() == 0 else { throw BadData() }
+        while !rest.isEmpty {
+            let (flags, milliseconds, sequence) = (try number(), try number(), try number())
+            let id = EntryID(
+                milliseconds: first.milliseconds &+ milliseconds, sequence: first.sequence &+ sequence)
+            let words: [ByteString] =
+                flags & 2 == 0
+                ? try take(try number() &* 2)
+                : zip(common, try take(UInt64(common.count))).flatMap { [$0, $1] }
+            _ = try number()
+            guard flags & 1 == 0 else { continue }
+            guard id > stream.last, !words.isEmpty else { throw BadData() }
+            stream.set(id, words)
+        }
+    }
+}

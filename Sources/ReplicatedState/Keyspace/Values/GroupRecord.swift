@@ -1,0 +1,119 @@
+// A consumer group as mutations, logs and replicas have it: values of its stream, under names that are no ids.
+//
+// Theory of operation
+//
+//   A stream is a map from names to bytes. A name of 16 bytes is an entry's id, and a longer one is a record of a group:
+//   its kind, an id, the group's name and a consumer's. Each record is set and removed by itself, so the eventual store
+//   merges groups as it merges entries, and knows nothing of them. A group is a function of its records, whatever their
+//   order; see `StreamGroup`.
+
+/// One fact of a consumer group; nil removes it.
+enum GroupRecord {
+    /// The group delivers what lies behind this id, and had read so many entries by then.
+    case start(EntryID, read: Int64?)
+    /// The highest id that was delivered, where a delivery doesn't move the start.
+    case progress(StreamGroup.Position?)
+    /// When the consumer last read or claimed.
+    case consumer(ByteString, seen: Int64?)
+    case delivery(EntryID, StreamGroup.Delivery?)
+    /// The entry with this fingerprint needs no further delivery.
+    case done(EntryID, fingerprint: UInt64?)
+
+    /// Whether a name of a stream is that of such a record.
+    static func isName(_ name: ByteString) -> Bool { name.count > 16 }
+
+    func mutation(of key: ByteString, _ group: ByteString) -> Mutation {
+        var (name, value) = (CompactWriter(), CompactWriter())
+        func write(_ kind: UInt8, _ id: EntryID = .least) {
+            name.byte(kind)
+            name.id(id)
+            name.string(group)
+        }
+        switch self {
+        case .start(let id, let read):
+            write(1, id)
+            if let read { value.signed(read) }
+        case .progress(let position):
+            write(2)
+            guard let position else { break }
+            value.id(position.id)
+            value.signed(position.read)
+        case .consumer(let consumer, let seen):
+            write(3)
+            name.string(consumer)
+            if let seen { value.signed(seen) }
+        case .delivery(let id, let delivery):
+            write(4, id)
+            guard let delivery else { break }
+            value.string(delivery.consumer)
+            value.signed(delivery.time)
+            value.signed(delivery.count)
+            value.unsigned(delivery.fingerprint)
+        case .done(let id, let fingerprint):
+            write(5, id)
+            if let fingerprint { value.unsigned(fingerprint) }
+        }
+        return value.bytes.isEmpty
+            ? .removeEntry(key, id: ByteString(name.bytes))
+            : .setEntry(key, id: ByteString(name.bytes), ByteString(value.bytes))
+    }
+
+    /// A value that can't be read is as none. Nil: the name is of no kind that is known here.
+    static func read(_ bytes: ByteString, _ content: ByteString?) -> (group: ByteString, GroupRecord)? {
+        var (name, value) = (CompactReader(bytes.bytes), CompactReader(content?.bytes ?? []))
+        guard let kind = try? name.byte(), let id = try? name.id(), let group = try? name.string() else {
+            return nil
+        }
+        let record: GroupRecord
+        switch kind {
+        case 1: record = .start(id, read: try? value.signed())
+        case 2 where id == .least:
+            record = .progress(try? StreamGroup.Position(id: value.id(), read: value.signed()))
+        case 3 where id == .least:
+            guard let consumer = try? name.string() else { return nil }
+            record = .consumer(consumer, seen: try? value.signed())
+        case 4:
+            let delivery: StreamGroup.Delivery? = try? StreamGroup.Delivery(
+                consumer: value.string(), time: value.signed(), count: value.signed(),
+                fingerprint: value.unsigned())
+            record = .delivery(id, delivery)
+        case 5: record = .done(id, fingerprint: try? value.unsigned())
+        default: return nil
+        }
+        return name.remaining == 0 ? (group, record) : nil
+    }
+
+    /// For digests, which are the same wherever the same commands ran.
+    var withoutTime: GroupRecord {
+        switch self {
+        case .consumer(let name, _?): return .consumer(name, seen: 0)
+        case .delivery(let id, var delivery?):
+            delivery.time = 0
+            return .delivery(id, delivery)
+        default: return self
+        }
+    }
+}
+
+extension Mutation {
+    /// It changes a consumer group, and nothing of what WATCH watches.
+    var isOfConsumerGroup: Bool {
+        switch self {
+        case .setEntry(_, let name, _), .removeEntry(_, let name): GroupRecord.isName(name)
+        default: false
+        }
+    }
+}
+
+extension CompactWriter {
+    mutating func id(_ id: EntryID) {
+        fixed(id.milliseconds)
+        fixed(id.sequence)
+    }
+}
+
+extension CompactReader {
+    mutating func id() throws(CompactError) -> EntryID {
+        EntryID(milliseconds: try fixed(), sequence: try fixed())
+    }
+}
