@@ -162,7 +162,9 @@ extension HostPlacer {
     /// Whether this host finds places for a workload whose own finder is gone.
     func isFirst(for workload: WorkloadName) -> Bool {
         let own = HostRanking.rank(sheet.host, for: Slot(workload))
-        return knowledge.living.allSatisfy { HostRanking.rank($0, for: Slot(workload)) > own }
+        return knowledge.living.allSatisfy {
+            HostRanking.rank($0, for: Slot(workload)) > own || facts.earlier.isUnaware($0, of: workload)
+        }
     }
 
     /// The host with the fewest of the workload's instances, and of those the least loaded. Hosts under pressure come last.

@@ -6,7 +6,7 @@ import SidecarProtocol
 extension HostPlacer {
     /// By what the host says of itself; its room is its own matter.
     func isFit(_ host: HostSheet?, for wish: PlacedWish) -> Bool {
-        guard let host else { return false }
+        guard let host, !facts.earlier.isUnaware(host.host, of: wish.workload) else { return false }
         return obstacle(host, wish) == nil && host.refusals[wish.workload]?.version != wish.version
     }
 

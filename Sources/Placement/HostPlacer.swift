@@ -47,6 +47,7 @@ package struct HostPlacer: Sendable {
         package var setbacks: [Setback] = []
         /// Workloads that a lease keeps from running twice.
         package var leased: Set<WorkloadName> = []
+        package var earlier = EarlierHosts()
 
         package init() {}
     }
@@ -172,6 +173,9 @@ package struct HostPlacer: Sendable {
     package mutating func forget(_ host: String, before time: UInt64) {
         knowledge.forget(host, before: time)
     }
+
+    /// Has other hosts take its status once more, though it says the same.
+    package mutating func repeatStatus() { sheet.number += 1 }
 
     /// Believes it again.
     package mutating func readmit(_ host: String) { knowledge.readmit(host) }

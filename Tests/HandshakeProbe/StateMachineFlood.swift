@@ -15,14 +15,12 @@ struct StateMachineFlood {
         let domain = BenchDomain()
         let (web, client) = (domain.credential("web"), domain.credential("client"))
         let source = CredentialSource(web)
-        let target = DialTarget(
-            endpoints: [], staticKey: web.staticKey.publicKey, workload: domain.name("web"),
-            topic: TopicID([UInt8](repeating: 3, count: 16))!, versions: 1...1)
+        let target = domain.target(web)
         let flights = StateMachineFlood.bogus(1_000, target, client)
         var slots = HandshakeSlots<Int>()
         var gate = FirstFlightGate(source.firstFlightKeys)
         var (waits, strangers): ([UInt64], Int) = ([], 0)
-        _ = honest(&gate, source, target, client)
+        _ = Self.honest(&gate, source, target, client)
         let before = StateMachineFlood.residentBytes()
         let begin = Now.current().monotonic
         let end = UInt64(seconds) * 1_000_000_000
@@ -37,7 +35,9 @@ struct StateMachineFlood {
             }
             let due = UInt64(waits.count) * StateMachineFlood.interval
             if due <= passed {
-                guard honest(&gate, source, target, client) else { fatalError("an honest handshake failed") }
+                guard Self.honest(&gate, source, target, client) != nil else {
+                    fatalError("an honest handshake failed")
+                }
                 waits.append((Now.current().monotonic - begin).nanoseconds - due)
             }
         }
@@ -65,24 +65,25 @@ struct StateMachineFlood {
         precondition(verdict == .refused, "a bogus first flight was answered")
     }
 
-    private func honest(
+    /// The caller's session; nil where the handshake has failed.
+    static func honest(
         _ gate: inout FirstFlightGate, _ source: CredentialSource, _ target: DialTarget,
-        _ credential: Credential
-    ) -> Bool {
+        _ credential: Credential, _ hybrid: HybridAgreement = .off
+    ) -> Session? {
         func ephemeral() -> X25519KeyPair { X25519KeyPair(secret: .random()) }
         let now = Now.current()
         guard
             let caller = try? Session(
-                dialling: target, credential: credential, makeEphemeral: ephemeral, at: now)
-        else { return false }
-        let callee = Session(accepting: source, makeEphemeral: ephemeral, at: now)
+                dialling: target, credential: credential, hybrid: hybrid, makeEphemeral: ephemeral, at: now)
+        else { return nil }
+        let callee = Session(accepting: source, hybrid: hybrid, makeEphemeral: ephemeral, at: now)
         guard pass(caller, callee, now, by: { gate.judge($0) == .passes }),
             pass(callee, caller, now), pass(caller, callee, now)
-        else { return false }
-        return caller.isEstablished && callee.isEstablished
+        else { return nil }
+        return caller.isEstablished && callee.isEstablished ? caller : nil
     }
 
-    private func pass(
+    private static func pass(
         _ sender: Session, _ receiver: Session, _ now: Now,
         by isRight: (UnsafeRawBufferPointer) -> Bool = { _ in true }
     ) -> Bool {
@@ -129,7 +130,7 @@ struct StateMachineFlood {
 }
 
 /// A trust domain with a root, an issuer, and leaves of any name.
-private struct BenchDomain {
+struct BenchDomain {
     private let bundle: TrustBundle
     private let issuer: Certificate
     private let issuerKey = SigningKeyPair(seed: .random())
@@ -151,6 +152,12 @@ private struct BenchDomain {
     }
 
     func name(_ name: String) -> WorkloadName { try! WorkloadName(namespace: "default", name: name) }
+
+    func target(_ web: Credential) -> DialTarget {
+        DialTarget(
+            endpoints: [], staticKey: web.staticKey.publicKey, workload: name("web"),
+            topic: TopicID([UInt8](repeating: 3, count: 16))!, versions: 1...1)
+    }
 
     func credential(_ workload: String) -> Credential {
         let (staticKey, signingKey) = (X25519KeyPair(secret: .random()), SigningKeyPair(seed: .random()))

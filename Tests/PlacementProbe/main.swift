@@ -1,5 +1,6 @@
 // PlacementProbe FIRST COUNT: so many random histories of hosts that place work, from that seed on.
 // PlacementProbe burst WORKLOADS HOSTS SEED: so many workloads applied within a second.
+// PlacementProbe sealing ROUNDS HOSTS WORKLOADS: the cost of sealing so many orders.
 
 import Glibc
 import Primitives
@@ -13,6 +14,10 @@ if CommandLine.arguments.dropFirst().first == "burst", numbers.count == 3 {
         "\(tally.starts) starts, \(tally.ends) ends, the fullest host has \(burst.fullest) % of the mean; placed after ms: "
             + "median \(delays[delays.count / 2]), p99 \(delays[delays.count * 99 / 100]); "
             + "\(tally.overbooked.count) times overbooked, \(burst.world.shortcomings.prefix(3))")
+    exit(0)
+}
+if CommandLine.arguments.dropFirst().first == "sealing", numbers.count == 3 {
+    try SealingCost.run(rounds: Int(numbers[0]), hosts: Int(numbers[1]), workloads: Int(numbers[2]))
     exit(0)
 }
 guard numbers.count == 2 else {

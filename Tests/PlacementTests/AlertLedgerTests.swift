@@ -116,7 +116,7 @@ struct AlertLedgerTests {
         let record = try #require(ManagerRecord(canonical: bytes, trust, at: now))
         #expect(
             record.open(by: manager.seal)?.settings == settings
-                && record.open(by: ManagerSeal(of: root)) == nil)
+                && record.open(by: SealKey(of: root)) == nil)
         #expect(
             ManagerRecord(
                 canonical: bytes, OrderTrust(bundle: bundle, revoked: [key.publicKey.keyID]), at: now) == nil)
@@ -131,7 +131,7 @@ struct AlertLedgerTests {
         "history-and-alerts",
         { bytes in
             if var page = HistoryPage(canonical: bytes) {
-                page.open(by: ManagerSeal(of: AlertLedgerTests.key(1)))
+                page.open(by: SealKey(of: AlertLedgerTests.key(1)))
                 var journal = Journal()
                 for entry in page.entries { journal.add(entry) }
             }
@@ -149,7 +149,7 @@ struct AlertLedgerTests {
         (view.troubles, settings.receivers) = ([AlertLedgerTests.crash], [AlertLedgerTests.hook])
         status.ledger.review(view, for: settings.receivers, at: JournalTests.begin)
         let page = HistoryPage([JournalTests.entry("a/web", "ended", output: "why", after: 0)])
-        let reader = ManagerSeal(of: AlertLedgerTests.key(1)).publicKey
+        let reader = SealKey(of: AlertLedgerTests.key(1)).publicKey
         let seeds = [
             page.shared(by: 1, for: [reader], seed: reader.bytes).encoded(), status.encoded(),
             settings.encoded(),

@@ -70,7 +70,7 @@ struct JournalTests {
 
     @Test("last words of a shared page open for its readers alone")
     func seal() throws {
-        let readers = (1...3).map { ManagerSeal(of: SigningKeyPair(seed: [UInt8](repeating: $0, count: 32))) }
+        let readers = (1...3).map { SealKey(of: SigningKeyPair(seed: [UInt8](repeating: $0, count: 32))) }
         let entries = [Self.entry("a/web", "ended", output: "hunter2", after: 0)]
         let bytes = HistoryPage(entries)
             .shared(by: 1, for: readers[..<2].map(\.publicKey), seed: [UInt8](repeating: 9, count: 32))

@@ -24,7 +24,7 @@ struct AppliedNeeds {
                             + "nor earlier ones name")
                     continue
                 }
-                if need.condition == .healthy, other.health == nil, other.checks.isEmpty,
+                if need.condition == .healthy, !other.isOutline, other.health == nil, other.checks.isEmpty,
                     !applied.contains(where: {
                         $0.wish.workload == need.workload && $0.configuration.isChecked
                     }),

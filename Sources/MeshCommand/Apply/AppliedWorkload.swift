@@ -40,7 +40,7 @@ extension AppliedWorkload {
         // It is the order's.
         configuration.place = PlaceSettings()
         wish.compiled = configuration.encoded()
-        wish.configuration = Array(YAMLText.file(configuration).utf8)
+        wish.configuration = Array(YAMLText.file(configuration).utf8) + (former?.saltLine ?? [])
         wish.statedLaunchVersion = former?.launchVersion ?? launchVersion
         return wish
     }
@@ -58,5 +58,15 @@ extension AppliedWorkload {
             wish.environment, wish.preparation, wish.files
         )
         return launch.version(turn: wish.schedule.isSet ? 1 : 0)
+    }
+}
+
+extension Wish {
+    /// For the domain. Every host may read mesh's own specs.
+    func salted() throws -> Wish {
+        guard saltLine.isEmpty, !IdentityPattern.meshOwn.matches(workload) else { return self }
+        var wish = self
+        wish.addSalt(try KeyFiles.random().withUnsafeBytes { Array($0.prefix(16)) })
+        return wish
     }
 }

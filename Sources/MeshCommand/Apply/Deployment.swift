@@ -54,6 +54,7 @@ struct Deployment {
         var shared: [WorkloadName: PlacementOrder.Subject] = [:]
         if let domain = hosts[.domain], !operated.isEmpty {
             try domain.waitUntilHeard()
+            if let note = try SealChecks.note(of: operated, domain) { notes.append(note) }
             let needed = workloads.filter { operated.contains($0.wish.workload) }.flatMap(\.wish.needs)
             let sharing = try Sharing(operated.union(needed.map(\.workload)), with: domain)
             if let name = sharing.doubles.first(where: operated.contains) {
@@ -126,9 +127,10 @@ struct Deployment {
         workload.wish.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
         let change = WishChange(from: old, to: workload, trustDomain: trustDomain)
         let isOrphan = scope == .domain && orphans.contains(workload.wish.workload)
+        var spec = workload.spec(continuing: change.needsStart ? nil : old)
+        if scope == .domain, change.needsStart { spec = try spec.salted() }
         var step = Step(
-            scope: scope, wish: workload.spec(continuing: change.needsStart ? nil : old), turn: turn,
-            change: change,
+            scope: scope, wish: spec, turn: turn, change: change,
             isSame: change == .none && !isStopped && !isOrphan && old?.place == workload.wish.place)
         if let old, change.needsStart, !step.isDoor { step.fallback = try fallback(of: step, to: old) }
         return step
@@ -136,7 +138,8 @@ struct Deployment {
 
     /// Nil unless the former spec serves now. A job doesn't: its former version would run once more, and count as completed.
     private func fallback(of step: Step, to former: Wish) throws -> PlacementOrder.Subject? {
-        guard !former.schedule.isSet, !step.wish.schedule.isSet, let hosts = hosts[step.scope],
+        guard !former.isOutline, !former.schedule.isSet, !step.wish.schedule.isSet,
+            let hosts = hosts[step.scope],
             try hosts.view().progress(of: step.name, in: step.scope).running.contains(where: {
                 $0.claim.standing == .ready
             })

@@ -146,7 +146,9 @@ extension SharedNetworks {
                 "note: \(name) \(isTrial ? "would share" : "now shares") a network with this project")
             if isTrial { continue }
             spec.statedLaunchVersion = spec.launchVersion
-            (spec.compiled, spec.configuration) = (after.encoded(), Array(YAMLText.file(after).utf8))
+            (spec.compiled, spec.configuration) = (
+                after.encoded(), Array(YAMLText.file(after).utf8) + spec.saltLine
+            )
             // `mesh rollback` still leads to the version before its own last change.
             let former = try hosts.ask(.formerOrder(name))
             try hosts.send(.run(spec, isStopped: isStopped, turn: turn))

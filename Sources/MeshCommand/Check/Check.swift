@@ -21,6 +21,7 @@ struct Check: Verb {
         findings += ReachChecks.findings(paths)
         findings += ClockChecks.findings(paths)
         findings += OperatingHosts.findings(paths)
+        findings += SealChecks.findings(paths)
         findings += InstanceChecks.findings(paths)
         findings += VolumeChecks.findings(paths)
         findings += SiteReport.findings(paths)

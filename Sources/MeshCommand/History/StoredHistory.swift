@@ -35,12 +35,12 @@ struct StoredHistory {
         let hosts = isWhole ? entries(of: paths.otherHistoriesFolder).filter { $0 != own } : []
         let key = hosts.isEmpty ? nil : try? OperatorKey.own(paths)
         for host in hosts {
-            read("\(paths.otherHistoriesFolder)/\(host)", of: host, key.map { ManagerSeal(of: $0.key) })
+            read("\(paths.otherHistoriesFolder)/\(host)", of: host, key.map { SealKey(of: $0.key) })
         }
         events.sort { ($0.entry.time, $0.recorder) < ($1.entry.time, $1.recorder) }
     }
 
-    private mutating func read(_ folder: String, of host: String, _ reader: ManagerSeal?) {
+    private mutating func read(_ folder: String, of host: String, _ reader: SealKey?) {
         // An entry that has moved to another page may be in both for a moment.
         var found: [HistoryEntry.Identity: HistoryEntry] = [:]
         for name in entries(of: folder) where Int(name) != nil {

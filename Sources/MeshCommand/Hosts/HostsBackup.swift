@@ -129,7 +129,6 @@ struct HostsBackup: Verb {
 
     /// As the last node has left it.
     private static func savedHost(_ issuer: Certificate, _ paths: MeshPaths) -> KnownHost? {
-        guard let bytes = try? FileContent.read(paths.knownHostsFile, atMost: 1 << 20) else { return nil }
-        return (try? KnownHosts(canonical: bytes))?.hosts[issuer.hostName ?? ""]
+        KnownHosts.saved(paths)[issuer.hostName ?? ""]
     }
 }

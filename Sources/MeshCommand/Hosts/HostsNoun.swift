@@ -136,6 +136,7 @@ struct HostsRemove: Verb {
         _ = try PolicyKey.installed(paths)
         let (ending, doubtful) = (try removal.revokedKeys(), removal.doubtfulKeys)
         StandingOrders.listen(options.place)
+        let exposed = ExposedSecrets.note(of: host, in: paths)
         let left = try removal.signOrdersAnew(revoking: ending)
         let words =
             ending.map { "issuer:\($0.hex)" } + ["--reason", reason.isEmpty ? "host \(host.name)" : reason]
@@ -148,7 +149,7 @@ struct HostsRemove: Verb {
         }.joined()
         answer.warning += HostsRemove.notes(
             left, doubtful + (try StandingOrders.strangeKeys(paths, besides: removal.hosts)))
-        answer.warning += ExposedSecrets.note(of: host.name, in: paths)
+        answer.warning += exposed
         let work = LostHome.afterRemoval(of: host.name, paths)
         guard !options.json else {
             answer.warning += notes

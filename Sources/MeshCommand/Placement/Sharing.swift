@@ -105,8 +105,8 @@ struct Sharing {
         let parts =
             IdentityPattern.meshOwn.matches(wish.workload)
             ? [workload] : AppliedPlaces.parts(of: workload, in: .domain, paths)
-        return parts.map { part in
-            var spec = part.spec(continuing: part.wish.workload == wish.workload ? wish : nil)
+        return try parts.map { part in
+            var spec = try part.spec(continuing: part.wish.workload == wish.workload ? wish : nil).salted()
             if ExclusiveHome.isNeeded(by: spec) { (spec.place.isExclusive, spec.place.home) = (true, host) }
             return (spec.workload, .run(spec, isStopped: isStopped, turn: turn))
         }

@@ -1,24 +1,42 @@
-// The secrets that a removed host may have read: every host that takes part has all of the domain's orders.
+// The secrets that a removed host may have read.
 
+import Placement
 import Primitives
 import SidecarProtocol
 
 enum ExposedSecrets {
-    /// Names, and never values; empty where no order has any.
-    static func note(of host: String, in paths: MeshPaths) -> String {
+    /// Names, and never values; empty where no order has any. To be called while the node knows the host.
+    static func note(of host: KnownHost, in paths: MeshPaths) -> String {
+        // An operator's key may cover more names than its host may run.
+        let names: [IdentityPattern] =
+            host.keyIDs.isEmpty ? KnownHosts.saved(paths)[host.name]?.names ?? [] : []
+        let earlier = EarlierHosts((try? DomainHosts.running(paths)?.all()) ?? [], paths)
+        var hasOthers = false
         let lines: [String] = entries(of: paths.ordersFolder(.domain)).sorted().compactMap { key in
             guard key.hasPrefix(PlacementOrder.keyPrefix),
                 let spec = StoredOrders.order(key, .domain, in: paths)?.wish,
                 !IdentityPattern.meshOwn.matches(spec.workload)
             else { return nil }
             let found = places(in: spec)
+            // A spec without a salt is of the time before orders were sealed.
+            guard
+                names.isEmpty || names.contains(where: { $0.matches(spec.workload) }) || spec.saltLine.isEmpty
+                    || earlier.needPlainText(of: spec.workload)
+            else {
+                hasOthers = hasOthers || !found.isEmpty
+                return nil
+            }
             return found.isEmpty
                 ? nil : Table.visible("  \(spec.workload): \(found.joined(separator: ", "))") + "\n"
         }
-        guard !lines.isEmpty else { return "" }
+        let others =
+            hasOthers
+            ? "mesh: orders of workloads that \(host.name) may not run are sealed; it has read them only if it was in the domain beside a host of 0.1.0\n"
+            : ""
+        guard !lines.isEmpty else { return others }
         return
-            "mesh: \(host) could read these, and every command; change the secret ones, and apply them again:\n"
-            + lines.joined()
+            "mesh: \(host.name) could read these, and every command; change the secret ones, and apply them again:\n"
+            + lines.joined() + others
     }
 
     private static func places(in spec: Wish) -> [String] {
@@ -34,6 +52,9 @@ enum ExposedSecrets {
         var found = Set(variables.filter { !$0.hasPrefix("MESH_") }).sorted() + Set(files).sorted()
         if let backup = spec.place.data.backup, !backup.password.isEmpty || !backup.variables.isEmpty {
             found.append("the keys of its backup")
+        }
+        if spec.place.sites.contains(where: { !$0.variables.isEmpty || $0.contents["key"] != nil }) {
+            found.append("the keys of its site")
         }
         return found
     }

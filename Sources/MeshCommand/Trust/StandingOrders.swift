@@ -30,7 +30,9 @@ enum StandingOrders {
             {
                 continue
             }
-            guard let key, !isEnding(key.certificate), key.mayPlace(order.subject) else {
+            guard let key, !isEnding(key.certificate), key.mayPlace(order.subject),
+                order.wish?.isOutline != true
+            else {
                 if !isFormer {
                     left.append(place.split(separator: "/", maxSplits: 1).last.map(String.init) ?? place)
                 }

@@ -254,7 +254,3 @@ struct HostKeeper {
         try OwnFiles.replace(invitationsPath, with: bytes)
     }
 }
-
-extension Limits {
-    static let hostsFileBytesMaximum = 1 << 20
-}

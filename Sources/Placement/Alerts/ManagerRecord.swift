@@ -19,7 +19,7 @@ package struct ManagerRecord: Hashable, Sendable {
     private let sealed: [UInt8]
 
     /// The settings and the ledger; nil where they aren't sealed for this reader.
-    package func open(by reader: ManagerSeal) -> (settings: AlertSettings, ledger: AlertLedger)? {
+    package func open(by reader: SealKey) -> (settings: AlertSettings, ledger: AlertLedger)? {
         guard let bytes = reader.open(sealed), let parts = CBOR.elements(of: bytes, atLeast: 2),
             let settings = parts[0].asBytes.flatMap(AlertSettings.init(canonical:))
         else { return nil }
@@ -33,19 +33,16 @@ package struct ManagerRecord: Hashable, Sendable {
         let content = CBOR.array([.bytes(settings.encoded()), ledger.item]).encoded()
         let body = CBOR.array([
             .text(host), .unsigned(revision), .bytes(manager.seal.publicKey.bytes),
-            .bytes(ManagerSeal.seal(content, for: readers, seed: seed)),
+            .bytes(Sealer(seed: seed).seal(content, for: readers)),
         ])
-        let signed = SignedBytes(body: body.encoded(), context: .managerRecord, signedBy: manager.key)
-        return CBOR.array([.bytes(signed.encoded()), .bytes(manager.certificate.encoded)]).encoded()
+        return manager.certificate.record(body.encoded(), context: .managerRecord, signedBy: manager.key)
     }
 
     /// Nil unless a manager has signed it.
     package init?(canonical bytes: [UInt8], _ trust: OrderTrust, at now: WallTime) {
-        guard let certificate = PlacementOrder.certificate(of: bytes), trust.manages(certificate, at: now),
-            let first = CBOR.elements(of: bytes, atLeast: 2)?[0].asBytes,
-            let signed = try? SignedBytes(canonical: first),
-            signed.isValid(context: .managerRecord, signedBy: certificate.signingKey),
-            let parts = CBOR.elements(of: signed.body, atLeast: 4), let host = parts[0].asText,
+        guard let (body, certificate) = trust.record(bytes, context: .managerRecord, at: now),
+            certificate.manages,
+            let parts = CBOR.elements(of: body, atLeast: 4), let host = parts[0].asText,
             let revision = parts[1].asNumber, let key = parts[2].asBytes.flatMap(X25519PublicKey.init),
             let sealed = parts[3].asBytes
         else { return nil }
@@ -59,19 +56,16 @@ package struct ManagerRecord: Hashable, Sendable {
 package struct ManagerKey: Sendable {
     fileprivate let key: SigningKeyPair
     package let certificate: Certificate
-    package let seal: ManagerSeal
+    package let seal: SealKey
 
     package init?(_ key: SigningKeyPair, _ certificate: Certificate, _ trust: OrderTrust, at now: WallTime) {
-        guard certificate.signingKey == key.publicKey, trust.manages(certificate, at: now) else { return nil }
-        (self.key, self.certificate, seal) = (key, certificate, ManagerSeal(of: key))
+        guard certificate.signingKey == key.publicKey, certificate.manages,
+            trust.stands(by: certificate, at: now)
+        else { return nil }
+        (self.key, self.certificate, seal) = (key, certificate, SealKey(of: key))
     }
 }
 
-extension OrderTrust {
-    fileprivate func manages(_ certificate: Certificate, at now: WallTime) -> Bool {
-        certificate.kind == .placement && certificate.trustDomain == bundle.trustDomain
-            && certificate.contents.names.contains(.everything) && now < certificate.notAfter
-            && !certificate.revocableKeyIDs.contains(where: revoked.contains)
-            && bundle.root(of: certificate) != nil
-    }
+extension Certificate {
+    fileprivate var manages: Bool { contents.kind == .placement && contents.names.contains(.everything) }
 }

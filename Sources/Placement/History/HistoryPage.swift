@@ -48,13 +48,13 @@ package struct HistoryPage: Hashable, Sendable {
         (page.writer, page.readers) = (writer, HistoryPage.hash(of: readers))
         if page.entries != entries {
             let outputs = CBOR.texts(entries.map(\.output)).encoded()
-            page.sealed = ManagerSeal.seal(outputs, for: readers, seed: seed)
+            page.sealed = Sealer(seed: seed).seal(outputs, for: readers)
         }
         return page
     }
 
     /// Gives the entries their outputs back, where it is sealed for this reader.
-    package mutating func open(by reader: ManagerSeal?) {
+    package mutating func open(by reader: SealKey?) {
         guard isSealed, let bytes = reader?.open(sealed),
             let outputs = CBOR.elements(of: bytes, atLeast: entries.count)
         else { return }
@@ -77,6 +77,6 @@ package struct HistoryPage: Hashable, Sendable {
 }
 
 extension Limits {
-    /// A page with its seal, which takes 50 bytes for each manager.
+    /// A page with its seal, which takes 66 bytes for each manager.
     package static let sharedPageBytesMaximum = 16 << 10
 }

@@ -51,7 +51,7 @@ extension Runner {
         (alerting.isUnshared, alerting.status.revision) = (false, revision)
         let record = ManagerRecord.signed(
             by: key, on: placing.host, revision: revision, alerting.settings, alerting.status.ledger,
-            for: history.managers.readers, seed: ManagerSeal.random())
+            for: history.managers.readers, seed: Sealer.random())
         placing.store?.publish(DomainReports.message(record, of: placing.host))
         placing.store?.write(ManagerRecord.keyPrefix + placing.host, record)
     }

@@ -81,7 +81,7 @@ struct HistoryFiles {
     }
 
     mutating func hear(
-        _ key: String, _ value: [UInt8], as own: String, _ reader: ManagerSeal?, at now: MonotonicTime
+        _ key: String, _ value: [UInt8], as own: String, _ reader: SealKey?, at now: MonotonicTime
     ) {
         guard let (host, number) = HistoryPage.place(of: key), var page = HistoryPage(canonical: value) else {
             return
@@ -122,16 +122,12 @@ struct HistoryFiles {
         sharesAt = now + .milliseconds(250)
         for number in unshared.sorted().prefix(4) {
             let page = HistoryPage(journal.pages[number] ?? [])
-                .shared(by: writer, for: readers, seed: ManagerSeal.random())
+                .shared(by: writer, for: readers, seed: Sealer.random())
             placing.store?.write(HistoryPage.key(of: placing.host, number), page.encoded())
             sealedFor[number] = page.readers
             unshared.remove(number)
         }
     }
-}
-
-extension ManagerSeal {
-    static func random() -> [UInt8] { (0..<32).map { _ in UInt8.random(in: 0...255) } }
 }
 
 extension Limits {

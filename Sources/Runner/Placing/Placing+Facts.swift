@@ -58,6 +58,7 @@ extension Placing {
         guard names.contains(where: { $0.matches(wish.workload) }) else {
             return "it wasn't invited to run \(wish.workload) (mesh invite --may-run)"
         }
+        guard !wish.isOutline else { return "it has no key to its secrets yet" }
         for path in wish.paths {
             if case .described? = try? Device(parsing: path) {
                 if let obstacle = devices.obstacle(to: path, paths) { return obstacle }

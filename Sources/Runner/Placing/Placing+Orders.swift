@@ -23,7 +23,7 @@ extension Placing {
 
     @discardableResult
     func accept(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) -> PlacementOrder {
-        var order = try read(bytes)
+        var order = try readWhole(bytes)
         // The host's name may change, and the orders of its own go on.
         if scope == .host, case .host(_, let duty, let labels) = order.subject {
             order.subject = .host("", duty: duty, labels: labels)
@@ -54,7 +54,16 @@ extension Placing {
 
     /// The former order as it was, signed by another key.
     func acceptFormer(_ bytes: [UInt8], at now: MonotonicTime) throws(RunnerFailure) {
-        keepFormer(bytes, of: try read(bytes).key, at: now)
+        keepFormer(bytes, of: try readWhole(bytes).key, at: now)
+    }
+
+    /// An outline that was changed and signed anew would take the place of the spec.
+    private func readWhole(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
+        let order = try read(bytes)
+        guard let wish = order.wish, wish.isOutline else { return order }
+        throw RunnerFailure(
+            "this host has no key to the secrets of \(wish.workload) yet",
+            fix: "try again while a host that may run it is up, or apply its file here")
     }
 
     func keepFormer(_ bytes: [UInt8], of key: String, at now: MonotonicTime) {
@@ -137,6 +146,7 @@ extension Placing {
         case .write(let key, let bytes): store?.write(key, bytes)
         case .follow(let key, let order, let bytes):
             files.saveSoon(bytes, as: key, isSynced: false, at: now)
+            seals.sealing.doubt(key)
             guard key != order.key else { return take(order, bytes) }
             formerOrders[order.key] = bytes
             reviewFallback(of: order.key)

@@ -43,9 +43,10 @@ struct SharedStore {
     /// Sends a message to the hosts that listen now.
     mutating func publish(_ message: [UInt8]) { write(SharedStore.beatKey, message) }
 
-    mutating func takeUpdates() -> [(key: String, value: [UInt8])] {
-        defer { updates = [] }
-        return updates
+    /// - Parameter isDue: by a key; the others go on waiting.
+    mutating func takeUpdates(where isDue: (String) -> Bool) -> [(key: String, value: [UInt8])] {
+        defer { updates.removeAll { isDue($0.key) } }
+        return updates.filter { isDue($0.key) }
     }
 
     mutating func leave() { heardAt = nil }
@@ -63,6 +64,8 @@ extension Placing {
         store?.updates = []
         store?.missing = keys
         reports.hasEntered = true
+        seals.sealing.enterStore()
+        readKeys()
         isOutdated = true
     }
 
@@ -84,14 +87,20 @@ extension Placing {
             }
             store?.missing = []
             announceRestoration()
+            seals.looksAt = now
+        } else if key.hasPrefix(OrderReaders.keyPrefix) {
+            seals.sealing.hear(record: value, under: key, at: Runner.wall())
+            seals.looksAt = now
         } else if key == HostRestoration.key(of: host) {
             hear(restoration: value)
         } else if key.hasPrefix(SharedStore.statusPrefix) {
-            guard let status = try? HostSheet(canonical: value), key == SharedStore.statusPrefix + status.host
+            guard let status = seals.sealing.open(status: value),
+                key == SharedStore.statusPrefix + status.host
             else {
                 log("\(key) can't be read, and that host gets no work from here; install the same mesh there")
                 return
             }
+            if status.isOfEarlierRelease != (facts.earlier.names[status.host] != nil) { seals.looksAt = now }
             placer.take(status, at: now)
             if status.host == host {
                 // An earlier runner has written it, or another machine of this name.
@@ -100,7 +109,8 @@ extension Placing {
                 store?.statuses[status.host] = status
             }
         } else if key.hasPrefix(PlacementOrder.keyPrefix) || key.hasPrefix(PlacementOrder.formerPrefix) {
-            do throws(RunnerFailure) { try hear(order: value, under: key, at: now) } catch {
+            guard let bytes = opened(order: value, under: key) else { return }
+            do throws(RunnerFailure) { try hear(order: bytes, under: key, at: now) } catch {
                 log("\(key) isn't followed: \(error)")
             }
         }
@@ -115,7 +125,7 @@ extension Placing {
             return leases.hear(parts)
         }
         if placer.hear(host, beat: beat, Placing.usages(parts.dropFirst(2).first), at: now) {
-            isOutdated = true
+            (isOutdated, seals.looksAt) = (true, now)
         }
         reports.hear(parts.dropFirst(3).first, of: host)
         store?.hasHeardBeat = true
@@ -144,7 +154,8 @@ extension Placing {
         guard store != nil, store?.shown != placer.sheet else { return }
         store?.shown = placer.sheet
         // Ahead of an order, so that all know which host has it already, or was asked to follow it.
-        store?.updates.insert((SharedStore.statusPrefix + host, placer.sheet.encoded()), at: 0)
+        let status = sealedStatus
+        store?.updates.insert((SharedStore.statusPrefix + host, status), at: 0)
     }
 }
 

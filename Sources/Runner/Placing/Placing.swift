@@ -19,7 +19,7 @@ final class Placing {
     let host: String
     let paths: MeshPaths
     /// The workloads that this host's issuer may name.
-    let names: [IdentityPattern]
+    var names: [IdentityPattern]
     var placer: HostPlacer
     var facts = HostPlacer.Facts()
 
@@ -38,6 +38,7 @@ final class Placing {
     let devices = DescribedDevices()
     var trust: TrustOnDisk
     var disputes = OrderDisputes()
+    lazy var seals = SealWatch()
     var reviewsAt = MonotonicTime(nanoseconds: 0)
     /// Of a copy of this host that was restored from its backup, and has taken its place.
     var replacement: HostRestoration?
@@ -130,6 +131,7 @@ final class Placing {
         placer.stayAwake(at: now)
         beat(at: now)
         reviewOrders(at: now)
+        reviewSeals(at: now)
         var orders: [HostPlacer.Order] = []
         let due = MonotonicTime?.earlier(placer.next, decidesAt)
         if isOutdated || launches.all != decidedOn || due.map({ $0 <= now }) == true {
@@ -142,6 +144,7 @@ final class Placing {
             if !orders.isEmpty { decidesAt = .earlier(decidesAt, now + Limits.heartbeatSpan) }
         }
         for time in [placer.next, decidesAt, launches.next, store?.beatsAt] { next = .earlier(next, time) }
+        if store != nil { next = .earlier(next, seals.sealing.next) }
         return orders
     }
 
@@ -170,9 +173,9 @@ final class Placing {
     }
 
     func hosts(at now: MonotonicTime) -> [PlacedHost] {
-        guard isHeard(at: now) else { return [] }
+        guard isHeard(at: now), !awaitsKeys(at: now) else { return [] }
         return placer.allHosts.map {
-            PlacedHost(sheet: $0.encoded(), isAlive: placer.isAlive($0.host, at: now))
+            PlacedHost(sheet: withRefusals($0).encoded(), isAlive: placer.isAlive($0.host, at: now))
         }
     }
 }

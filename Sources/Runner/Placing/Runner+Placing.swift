@@ -62,7 +62,7 @@ extension Runner {
     func tellStore(_ placing: Placing, at now: MonotonicTime) {
         guard let relay, case .client(let client)? = sources[relay] else { return }
         if placing.isHeard(at: now) { nodeNotice.tell(placing.zone, files.paths) }
-        for (key, value) in placing.store?.takeUpdates() ?? [] {
+        for (key, value) in placing.takeUpdates() {
             // A relay that doesn't listen ends, and the next one hears all anew.
             if !client.send(.tell(key: key, value: value)) { shutdown(client.socket, Int32(SHUT_RDWR)) }
         }
@@ -83,7 +83,7 @@ extension Runner {
     {
         let entry = keeper.kept[slot]
         guard placing.works[slot.workload]?.version == placement.version,
-            case .run(let wish, _, let turn)? = placing.order(of: slot.workload)?.subject,
+            case .run(let wish, _, let turn)? = placing.order(of: slot.workload)?.subject, !wish.isOutline,
             entry?.placement != placement || entry?.isWanted == false,
             // The other placer's instance of that name goes first.
             entry == nil || entry?.placement.scope == placement.scope
@@ -109,7 +109,7 @@ extension Runner {
 
     /// Has instances follow a new order where that needs no new start.
     private func takeOver(_ name: WorkloadName, _ placing: Placing, at now: MonotonicTime) {
-        guard case .run(let wish, _, let turn)? = placing.order(of: name)?.subject,
+        guard case .run(let wish, _, let turn)? = placing.order(of: name)?.subject, !wish.isOutline,
             let version = placing.works[name]?.version
         else { return }
         for entry in keeper.instances(of: name)

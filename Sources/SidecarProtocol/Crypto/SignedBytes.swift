@@ -21,6 +21,7 @@ package struct SignedBytes: Hashable, Sendable {
         case managerStatement = "mesh/1 manager statement"
         case hostRestoration = "mesh/1 restoration of a host"
         case managerRecord = "mesh/1 manager record"
+        case orderReader = "mesh/1 reader of orders"
         case callRequest = "mesh/1 call request"
         case volumeLink = "mesh/1 volume link"
     }

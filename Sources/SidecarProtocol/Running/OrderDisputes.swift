@@ -79,7 +79,9 @@ package struct OrderDisputes: Sendable {
         }
         let (old, new) = (known.order.issuedAt, order.issuedAt)
         // Of two of one millisecond all hosts choose the same.
-        let isLater = old < new || old == new && known.bytes.lexicographicallyPrecedes(bytes)
+        var isLater = old < new || old == new && known.bytes.lexicographicallyPrecedes(bytes)
+        // The same order, in another seal or without one.
+        if old == new, order.wish?.isOutline == true || known.order.wish?.isOutline == true { isLater = true }
         return isLater ? .follow(key: order.key, order, bytes) : .write(key: order.key, known.bytes)
     }
 

@@ -1,7 +1,8 @@
 // An operator's order: a workload is to run, or no longer, or a host has another duty.
 //
-//     [ [body, signature], certificate ]     for the domain; both parts as byte strings
-//     [ time, subject ]                      for the host where it was typed, which needs no key
+//     [ [body, signature], certificate ]          for the domain; both parts as byte strings
+//     [ [body, signature], certificate, seal ]    its outline, with the whole order sealed (`OrderSealing`)
+//     [ time, subject ]                           for the host where it was typed, which needs no key
 //
 // The certificate is of the kind `placement`: a root has signed it, and it names the workloads that its key may place.
 // The domain's orders lie in a state that every host can write. So each host believes them by their signature alone, and
@@ -166,7 +167,7 @@ extension PlacementOrder {
 
     /// The one beside an order: whose key has signed it, and by which root.
     package static func certificate(of bytes: [UInt8]) -> Certificate? {
-        guard case .array(let parts)? = try? CBOR(canonical: bytes), parts.count == 2,
+        guard case .array(let parts)? = try? CBOR(canonical: bytes), (2...3).contains(parts.count),
             case .bytes(let certificate) = parts[1]
         else { return nil }
         return try? Certificate(canonical: certificate)
@@ -181,11 +182,12 @@ extension PlacementOrder {
         let signed: SignedBytes
         let certificateBytes: [UInt8]
         do throws(CBORError) {
-            guard case .array(let parts) = try CBOR(canonical: bytes), parts.count == 2,
+            guard case .array(let parts) = try CBOR(canonical: bytes), (2...3).contains(parts.count),
                 case .bytes(let first) = parts[0], case .bytes(let second) = parts[1]
             else { throw .unexpected(field: "placement order") }
             (signed, certificateBytes) = (try SignedBytes(canonical: first), second)
             try self.init(body: signed.body)
+            guard parts.count == 2 || wish?.isOutline == true else { throw .unexpected(field: "seal") }
         } catch { throw .malformed }
         guard let certificate = try? Certificate(canonical: certificateBytes) else { throw .malformed }
         guard domain == bundle.id, certificate.trustDomain == bundle.trustDomain else { throw .otherDomain }
@@ -195,7 +197,10 @@ extension PlacementOrder {
         else { throw .notSigned }
         guard !certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) else { throw .revoked }
         for certificate in [root, certificate] {
-            guard issuedAt >= certificate.notBefore, issuedAt < certificate.notAfter else { throw .outOfTime }
+            // An outline may be signed long after its order, by a younger key.
+            guard issuedAt >= certificate.notBefore || wish?.isOutline == true,
+                issuedAt < certificate.notAfter
+            else { throw .outOfTime }
         }
         let isPermitted =
             switch subject {
@@ -241,7 +246,10 @@ extension PlacementOrder.Subject {
     fileprivate var item: CBOR {
         switch self {
         case .run(let wish, let isStopped, let turn):
-            .array([.unsigned(1), .bytes(wish.encoded()), .bool(isStopped), .unsigned(turn)])
+            // Earlier releases refuse an outline, and so never start one.
+            .array([
+                .unsigned(wish.isOutline ? 4 : 1), .bytes(wish.encoded()), .bool(isStopped), .unsigned(turn),
+            ])
         case .remove(let name): .array([.unsigned(2), .text(name.namespace), .text(name.name)])
         case .host(let name, let duty, let labels):
             .array([
@@ -254,7 +262,7 @@ extension PlacementOrder.Subject {
     fileprivate init(_ item: CBOR) throws(CBORError) {
         guard case .array(let parts) = item else { throw .unexpected(field: "subject") }
         switch (parts.first, parts.count) {
-        case (.unsigned(1), 4):
+        case (.unsigned(1), 4), (.unsigned(4), 4):
             guard case .bytes(let bytes) = parts[1], let wish = try? Wish(canonical: bytes),
                 case .bool(let isStopped) = parts[2], case .unsigned(let turn) = parts[3]
             else { throw .unexpected(field: "wish") }

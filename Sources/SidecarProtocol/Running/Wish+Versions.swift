@@ -10,6 +10,7 @@ extension Wish {
     ///
     /// - Parameter turn: counts `mesh restart`.
     package func version(turn: UInt64) -> UInt64 {
+        if isOutline { return statedLaunchVersion ?? 0 }
         var wish = self
         (wish.place, wish.needs, wish.surroundings, wish.source) = (PlaceSettings(), [], [], "")
         wish.hasPrivateAddresses = false

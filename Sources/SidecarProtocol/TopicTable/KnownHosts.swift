@@ -17,6 +17,11 @@ package struct KnownHost: Hashable, Sendable {
     package var isOwn = false
     /// Of its operator's and its policy key, by which it may operate the domain; empty where it has none.
     package var keyIDs: [[UInt8]] = []
+    /// The workloads that it may run, by its issuer's certificate; empty where that isn't known. In the node's file alone,
+    /// as the next one is.
+    package var names: [IdentityPattern] = []
+    /// By its announcement.
+    package var readsSealedOrders = false
 
     /// Seconds by which its clock was ahead of this host's when it last told it; 0 for less than two.
     package var clockAhead: Int64 = 0
@@ -55,6 +60,9 @@ package struct KnownHosts: Sendable {
         if !seen.endpoints.isEmpty { known.endpoints = seen.endpoints }
         // Who says a version says all.
         if !seen.version.isEmpty { (known.version, known.keyIDs) = (seen.version, seen.keyIDs) }
+        if !seen.names.isEmpty {
+            (known.names, known.readsSealedOrders) = (seen.names, seen.readsSealedOrders)
+        }
         hosts[seen.name] = known
         return known != before
     }
@@ -85,7 +93,7 @@ extension KnownHosts {
     package func encoded() -> [UInt8] {
         CBOR.array([
             .unsigned(1), .bytes(domain.bytes),
-            .array(hosts.values.sorted { $0.name < $1.name }.map(\.item)),
+            .array(hosts.values.sorted { $0.name < $1.name }.map(\.savedItem)),
         ]).encoded()
     }
 
@@ -114,6 +122,12 @@ extension KnownHost {
             ] + (clockAhead == 0 ? [] : [.unsigned(clockAhead.magnitude), .bool(clockAhead > 0)]))
     }
 
+    fileprivate var savedItem: CBOR {
+        guard !names.isEmpty, case .array(let parts) = item else { return item }
+        let rights: [CBOR] = [.bool(readsSealedOrders), .array(names.map { .text($0.description) })]
+        return .array(Array(parts.prefix(9)) + [.unsigned(0), .bool(false)] + rights)
+    }
+
     init(_ item: CBOR) throws(CBORError) {
         guard case .array(let parts) = item, parts.count >= 8, case .text(let name) = parts[0],
             WorkloadName.isLabel(name), case .bytes(let keyID) = parts[1], keyID.count == 16,
@@ -131,6 +145,13 @@ extension KnownHost {
         if parts.count > 10, case .unsigned(let seconds) = parts[9] {
             clockAhead = Int64(clamping: seconds) * (parts[10] == .bool(true) ? 1 : -1)
         }
+        guard parts.count > 12, case .array(let patterns) = parts[12] else { return }
+        readsSealedOrders = parts[11] == .bool(true)
+        for case .text(let text) in patterns {
+            if let pattern = try? IdentityPattern(parsing: text, namespace: "", trustDomain: nil) {
+                names.append(pattern)
+            }
+        }
     }
 
     /// As the announcement's extension has them.
@@ -138,6 +159,11 @@ extension KnownHost {
         guard bytes.count % 16 == 0, bytes.count <= 64 else { return [] }
         return stride(from: 0, to: bytes.count, by: 16).map { Array(bytes[$0..<($0 + 16)]) }
     }
+}
+
+extension Limits {
+    /// Of the register of hosts, and of the known ones.
+    package static let hostsFileBytesMaximum = 1 << 20
 }
 
 extension Endpoint {

@@ -46,6 +46,8 @@ extension TopicTable {
             endpoints: announcement.endpoints.filter { $0 != .nowhere },
             version: String(version.prefix(Limits.versionBytesMaximum / 4)), at: now.wall)
         host.keyIDs = KnownHost.keyIDs(announcement.extensions[KnownHost.operatingKey] ?? [])
+        host.names = chain.issuer.contents.names
+        host.readsSealedOrders = announcement.extensions[KnownHost.sealsKey] != nil
         saw(host, effects: &effects)
         guard announcement.identity != ownHost else { return }
         listens(name, announcement, at: now, effects: &effects)
@@ -154,6 +156,7 @@ extension KnownHost {
     /// Of the announcement's extensions.
     package static let versionKey = "version"
     package static let operatingKey = "operates"
+    package static let sealsKey = "seals"
 }
 
 extension Endpoint {

@@ -25,14 +25,18 @@ struct SiteExchange {
     private let store: SiteStore
     private let plan: SitePlan
     private let peer: HostPeer
+    /// Of the sites that both hosts may serve. Either may be unable to read the others.
+    private let commonDigest: String
 
     private init(with peer: HostPeer, _ paths: MeshPaths) throws {
         guard let runner = try RunnerClient(paths) else {
             throw Complaint("no runner runs", fix: "try again")
         }
-        (store, plan, self.peer) = (
-            try SiteStore(paths), SitePlan(try SitePlan.standing(runner).routes), peer
-        )
+        let (routes, both) = (try SitePlan.standing(runner).routes, [peer, HostPeer.own(paths) ?? peer])
+        (store, plan, self.peer) = (try SiteStore(paths), SitePlan(routes), peer)
+        commonDigest = SitePlan(
+            routes.filter { route in both.allSatisfy { $0.mayRun(["\(route.workload)"]) } }
+        ).digest(.domain)
     }
 
     static func call(_ host: String, _ paths: MeshPaths) throws -> SiteStatus.Peer {
@@ -43,7 +47,7 @@ struct SiteExchange {
             return try exchange.take(try link.answerBytes(within: 60))
         }
         var second = exchange.message(after: try ask(exchange.message(after: nil)))
-        second.awaited = exchange.plan.digest(.domain)
+        second.awaited = exchange.commonDigest
         let answer = try ask(second)
         return SiteStatus.Peer(
             hasKeys: link.peer.mayRunEverything, hasLego: answer.hasLego, problem: answer.problem)
@@ -54,14 +58,15 @@ struct SiteExchange {
         let request = try exchange.take(bytes)
         let deadline = monotonicMilliseconds() + patienceMilliseconds
         while !request.awaited.isEmpty, monotonicMilliseconds() < deadline {
-            exchange.store.reload()
-            if let status = SiteStatus(paths), status.domainPlan == request.awaited,
-                status.store == exchange.store.digest
+            let latest = try SiteExchange(with: peer, paths)
+            if let status = SiteStatus(paths), latest.commonDigest == request.awaited,
+                status.domainPlan == latest.plan.digest(.domain), status.store == latest.store.digest
             {
                 break
             }
             usleep(100_000)
         }
+        exchange.store.reload()
         var answer = exchange.message(after: request)
         answer.hasLego = SiteTool.lego.path != nil
         answer.problem = SiteStatus(paths)?.summary ?? ""

@@ -25,7 +25,9 @@ struct HeldRepository {
                 "it keeps no backups of \(volume) for \(link.peer.host)",
                 fix: "see the service's backup: and mesh hosts")
         }
-        guard keyID == BackupKey.id(of: settings) else {
+        // An outline has no hash of a password.
+        let isUntold = group.backupOwner?.isOutline == true && settings.keyID.isEmpty
+        guard isUntold ? [UInt8](hex: keyID)?.count == 12 : keyID == BackupKey.id(of: settings) else {
             throw Complaint("its backups of \(volume) have another key", fix: "check RESTIC_PASSWORD")
         }
         let folder = folder(of: group.volumes[0], keyID: keyID, paths)

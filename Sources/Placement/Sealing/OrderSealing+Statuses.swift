@@ -1,0 +1,85 @@
+// A host's status lies on every host, too. The texts in it that may quote a program or a password are taken out, and sealed for
+// the readers of that workload's orders, who put them back.
+
+import Primitives
+import SidecarProtocol
+
+extension OrderSealing {
+    /// Of a status: a seal for each workload, of `[ [the text's number, text] ]`. Passed over by hosts that don't know it.
+    private static let textsKey: UInt64 = 182
+    /// Of one status. The texts of further ones stay sealed.
+    private static let sealsMaximum = 256
+    private static let placeholder = "the reason is sealed"
+
+    /// - Parameter owner: the workload that has a volume.
+    package func seal(status: HostSheet, owner: (String) -> WorkloadName?) -> [UInt8] {
+        var (status, number) = (status, UInt64(0))
+        var texts: [WorkloadName?: [CBOR]] = [:]
+        status.changePrivateTexts(owner) { name, text in
+            number += 1
+            guard !text.isEmpty, name.map(earlier.needPlainText) != true else { return }
+            texts[name, default: []].append(.array([.unsigned(number), .text(text)]))
+            text = OrderSealing.placeholder
+        }
+        let bytes = status.encoded()
+        guard !texts.isEmpty, case .map(let pairs)? = try? CBOR(canonical: bytes) else { return bytes }
+        let seals: [CBOR] = texts.map { .bytes(seal(CBOR.array($0.value).encoded(), about: $0.key)) }
+        return CBOR.map(pairs + [CBOR.Pair(.unsigned(OrderSealing.textsKey), .array(seals))]).encoded()
+    }
+
+    /// Nil where it can't be read.
+    package func open(status bytes: [UInt8]) -> HostSheet? {
+        guard var status = try? HostSheet(canonical: bytes) else { return nil }
+        var (texts, number): ([UInt64: String]?, UInt64) = (nil, 0)
+        let noOwner: (String) -> WorkloadName? = { _ in nil }
+        status.changePrivateTexts(noOwner) { _, text in
+            number += 1
+            guard text == OrderSealing.placeholder else { return }
+            texts = texts ?? sealedTexts(in: bytes)
+            text = texts?[number] ?? text
+        }
+        return status
+    }
+
+    private func sealedTexts(in status: [UInt8]) -> [UInt64: String] {
+        let fields = try? CBORFields(try CBOR(canonical: status), of: "host status")
+        var texts: [UInt64: String] = [:]
+        for seal in (fields?[OrderSealing.textsKey]?.elements ?? []).prefix(OrderSealing.sealsMaximum) {
+            let content: [UInt8] = seal.asBytes.flatMap { open($0) } ?? []
+            for pair in (CBOR.elements(of: content, atLeast: 1) ?? []).map(\.elements) where pair.count >= 2 {
+                texts[pair[0].asNumber ?? 0] = pair[1].asText
+            }
+        }
+        return texts
+    }
+}
+
+extension HostSheet {
+    /// Visits them in the same order on every host.
+    fileprivate mutating func changePrivateTexts(
+        _ owner: (String) -> WorkloadName?, _ change: (WorkloadName?, inout String) -> Void
+    ) {
+        for (name, var refusal) in refusals.sorted(by: { $0.key < $1.key }) where refusal.kind != .obstacle {
+            change(name, &refusal.reason)
+            refusals[name] = refusal
+        }
+        for (index, setback) in setbacks.enumerated() {
+            func changed(_ original: String) -> String {
+                var text = original
+                change(setback.workload, &text)
+                return text
+            }
+            switch setback.cause {
+            case .ended(let text): setbacks[index].cause = .ended(changed(text))
+            case .unhealthy(let text): setbacks[index].cause = .unhealthy(changed(text))
+            case .notUpdated(let text): setbacks[index].cause = .notUpdated(changed(text))
+            case .overridden, .orphaned, .undone: continue
+            }
+        }
+        for index in details.volumeRecords.indices {
+            let name = details.volumeRecords[index].volumes.first.flatMap(owner)
+            change(name, &details.volumeRecords[index].backups.trouble)
+            change(name, &details.volumeRecords[index].backups.place)
+        }
+    }
+}

@@ -1,0 +1,220 @@
+// Orders on their way between a host and the domain's store, which every host has.
+//
+// Theory of operation
+//
+//     [ outline with its signature, certificate, seal ]     the first two are empty where no operator's key was at hand
+//
+//   The seal holds the whole signed order. A host that can open it follows and keeps that order, as if it had come in plain text.
+//   Other hosts follow the outline (`Wish.outline`), which is enough to place the workload and to open its ports.
+//
+//   So any reader can seal an order anew for a host that has joined, or write it in plain text for one of an earlier release,
+//   and the order stays the same. Readers compare the store with the keys that they know, and take turns by their names: mostly
+//   the first one has mended it before the second one's turn.
+
+import Primitives
+import SidecarProtocol
+
+package struct OrderSealing {
+    /// The store's last value under a key, without its content.
+    private struct Stored {
+        /// Of the order in it, or else of its outline.
+        var issuedAt: WallTime?
+        /// Nil for plain text.
+        var hints: Set<[UInt8]>?
+        var isReadable = true
+        /// Verified.
+        var outline: (version: UInt64, parts: [CBOR])?
+    }
+
+    package var earlier = EarlierHosts() { didSet { if earlier != oldValue { isOutdated = true } } }
+    /// When `repairs` has something to say though nothing has changed.
+    package private(set) var next: MonotonicTime?
+
+    private let sealer: Sealer
+    private var own: [ReaderKey] = []
+    /// Those of `own` that are operator's keys, and that the domain stands by.
+    private var signers: [ReaderKey] = []
+    private var readers = OrderReaders()
+    private var trust: OrderTrust?
+    private var stored: [String: Stored] = [:]
+    private var records: [String: [UInt8]] = [:]
+    /// When it is this host's turn to write a key anew, and before when it doesn't do so again.
+    private var turns: [String: MonotonicTime] = [:]
+    private var pauses: [String: MonotonicTime] = [:]
+    /// Keys that may need a repair; all of them while it is outdated.
+    private var doubts: Set<String> = []
+    private var isOutdated = false
+
+    /// - Parameter seed: 32 random bytes.
+    package init(seed: [UInt8]) { sealer = Sealer(seed: seed) }
+
+    /// Nil for keys of anything but a workload's order, or former order.
+    package static func workload(of key: String) -> WorkloadName? {
+        let parts = key.trimmingPrefix(PlacementOrder.formerPrefix).split(separator: "/")
+        guard parts.count == 3, parts[0] == PlacementOrder.keyPrefix + "run" else { return nil }
+        return try? WorkloadName(namespace: String(parts[1]), name: String(parts[2]))
+    }
+
+    /// All of the store is about to be read.
+    package mutating func enterStore() { (stored, records, turns) = ([:], [:], [:]) }
+
+    // MARK: Readers
+
+    package func mayRead(_ name: WorkloadName) -> Bool { own.contains { $0.certificate.covers(name) } }
+
+    /// Changes whenever the readers of something do.
+    package var readerKeys: Set<Certificate> { Set(readers.readers.values.map(\.certificate)) }
+
+    /// Takes this host's keys, the issuer's first, and the trust of this moment.
+    package mutating func use(_ keys: [ReaderKey], _ trust: OrderTrust, at now: WallTime) {
+        let (isNew, before) = (trust != self.trust, readers.readers)
+        readers.review(trust, isNew: isNew, at: now)
+        if isNew || keys.map(\.certificate) != own.map(\.certificate) {
+            (own, self.trust, isOutdated) = (keys, trust, true)
+            signers = keys.filter { $0.signer != nil && trust.stands(by: $0.certificate, at: now) }
+            for key in published {
+                readers.hear(key.record, under: OrderReaders.key(of: key.certificate), trust, at: now)
+            }
+            for (key, entry) in stored {
+                guard let outline = entry.outline, trust.hasEnded(keyOf: CBOR.array(outline.parts).encoded())
+                else { continue }
+                stored[key]?.outline = nil
+            }
+        }
+        if readers.readers != before { isOutdated = true }
+    }
+
+    /// A host that may run everything needs no second record.
+    private var published: [ReaderKey] {
+        own.first?.certificate.contents.names.contains(.everything) == true ? [own[0]] : own
+    }
+
+    package mutating func hear(record bytes: [UInt8], under key: String, at now: WallTime) {
+        if own.contains(where: { OrderReaders.key(of: $0.certificate) == key }) { records[key] = bytes }
+        if let trust { readers.hear(bytes, under: key, trust, at: now) }
+        isOutdated = true
+    }
+
+    /// This host's records that the store lacks.
+    package mutating func takeRecords() -> [(key: String, value: [UInt8])] {
+        published.compactMap { own in
+            let key = OrderReaders.key(of: own.certificate)
+            return records.updateValue(own.record, forKey: key) == own.record ? nil : (key, own.record)
+        }
+    }
+
+    /// For those that may read a workload's orders.
+    func seal(_ content: [UInt8], about name: WorkloadName?) -> [UInt8] {
+        sealer.seal(content, for: readers.of(name).map(\.key))
+    }
+
+    func open(_ seal: [UInt8]) -> [UInt8]? { own.lazy.compactMap { $0.seal.open(seal) }.first }
+
+    // MARK: Orders
+
+    /// The store's value, as this host is to judge it: the order in its seal, or else the value itself.
+    ///
+    /// - Returns: nil where it has neither a seal for this host nor an outline.
+    package mutating func open(_ value: [UInt8], under key: String) -> [UInt8]? {
+        doubt(key)
+        guard let parts = CBOR.elements(of: value, atLeast: 3), let seal = parts[2].asBytes else {
+            stored[key] = PlacementOrder(accepted: value).flatMap { order in
+                order.wish?.isOutline == false ? Stored(issuedAt: order.issuedAt) : nil
+            }
+            return value
+        }
+        let bytes = open(seal)
+        let (order, outline) = (bytes.flatMap { PlacementOrder(accepted: $0) }, try? trust?.read(value))
+        var entry = Stored(
+            issuedAt: (order ?? outline)?.issuedAt, hints: SealKey.hints(in: seal), isReadable: bytes != nil)
+        if let outline, outline.key == (order ?? outline).key, outline.issuedAt == entry.issuedAt {
+            entry.outline = (outline.version, Array(parts[..<2]))
+        }
+        // An order of a later release is left to the hosts that understand it.
+        stored[key] = bytes != nil && order == nil ? nil : entry
+        return bytes ?? (parts[0] == .bytes([]) ? nil : value)
+    }
+
+    /// An order that this host holds, as the store is to have it.
+    package mutating func seal(_ bytes: [UInt8], under key: String) -> [UInt8] {
+        guard let order = PlacementOrder(accepted: bytes), let wish = order.wish, !wish.isOutline,
+            !earlier.needPlainText(of: wish.workload)
+        else { return bytes }
+        var parts: [CBOR]?
+        if let own = signer(of: order, bytes), let signer = own.signer {
+            parts = CBOR.elements(
+                of: order.outline.signed(by: signer, certificate: own.certificate), atLeast: 2)
+        } else {
+            parts =
+                [order.key, PlacementOrder.formerPrefix + order.key].compactMap { stored[$0] }.first {
+                    $0.issuedAt == order.issuedAt && $0.outline?.version == order.version
+                }?.outline?.parts
+        }
+        return CBOR.array((parts ?? [.bytes([]), .bytes([])]) + [.bytes(seal(bytes, about: wish.workload))])
+            .encoded()
+    }
+
+    /// Nobody vouches for the order of a removed host.
+    private func signer(of order: PlacementOrder, _ bytes: [UInt8]) -> ReaderKey? {
+        guard let name = order.wish?.workload, trust?.hasEnded(keyOf: bytes) == false else { return nil }
+        return signers.first { $0.certificate.covers(name) && order.issuedAt < $0.certificate.notAfter }
+    }
+
+    // MARK: Repairs
+
+    /// Call it when this host holds another order under a key.
+    package mutating func doubt(_ key: String) { doubts.insert(key) }
+
+    /// The keys whose orders this host is to write anew now.
+    ///
+    /// - Parameters:
+    ///   - held: the order that this host has under a key.
+    ///   - precedes: whether a host lives, and its turn comes before this one's.
+    package mutating func repairs(
+        held: (String) -> [UInt8]?, precedes: (String) -> Bool, at now: MonotonicTime
+    ) -> [String] {
+        guard isOutdated || !doubts.isEmpty || next.map({ $0 <= now }) == true else { return [] }
+        var (due, waiting): ([String], [String: MonotonicTime]) = ([], [:])
+        pauses = pauses.filter { $0.value > now }
+        for key in doubts.union(isOutdated ? Array(stored.keys) : Array(turns.keys)) {
+            guard let entry = stored[key], let name = OrderSealing.workload(of: key), mayRead(name),
+                needsRepair(entry, of: name, held(key))
+            else { continue }
+            let before = readers.of(name).count { reader in
+                guard case .host(let host)? = reader.certificate.subject else { return false }
+                return entry.hints?.contains(reader.hint) != false && precedes(host)
+            }
+            let turn =
+                turns[key] ?? max(now + Limits.sealTurnSpan * UInt64(min(before, 10)), pauses[key] ?? now)
+            if turn <= now {
+                due.append(key)
+                pauses[key] = now + Limits.sealPauseSpan
+            }
+            waiting[key] = turn <= now ? pauses[key] : turn
+        }
+        (turns, next, doubts, isOutdated) = (waiting, waiting.values.min(), [], false)
+        return due.sorted()
+    }
+
+    private func needsRepair(_ entry: Stored, of name: WorkloadName, _ held: [UInt8]?) -> Bool {
+        var isWrong = !earlier.keepPlainText(of: name)
+        if let hints = entry.hints {
+            isWrong =
+                !entry.isReadable || earlier.needPlainText(of: name)
+                || readers.of(name).contains { !hints.contains($0.hint) }
+        }
+        // Of two different orders `OrderDisputes` chooses.
+        guard isWrong || entry.hints != nil && entry.outline == nil, let held,
+            let order = PlacementOrder(accepted: held), order.wish?.isOutline == false,
+            entry.issuedAt ?? order.issuedAt == order.issuedAt
+        else { return false }
+        return isWrong || signer(of: order, held) != nil
+    }
+}
+
+extension Limits {
+    /// Between the turns of two hosts.
+    static let sealTurnSpan = MonotonicTime.Span.milliseconds(300)
+    /// Between two repairs of one key by one host, where hosts don't know the same.
+    static let sealPauseSpan = MonotonicTime.Span.seconds(1)
+}

@@ -1,0 +1,90 @@
+// Data that lies on every host, and that only some can read: orders, programs' last words, and alert settings.
+//
+// Theory of operation
+//
+//   [ the sealer's X25519 key, number, [ a reader's hint + the content key, encrypted for it ], content, encrypted ]
+//
+//   A reader's X25519 key is derived from one of its signing keys, which also signs the record that publishes it. Each seal
+//   has a content key of its own. A sealer agrees on one key with each reader, and uses the seal's number as the nonce, so
+//   further seals cost no further X25519. A seal doesn't say who made it.
+
+import Primitives
+import SidecarProtocol
+
+package struct SealKey: Sendable {
+    private let pair: X25519KeyPair
+
+    package var publicKey: X25519PublicKey { pair.publicKey }
+
+    /// Signatures are deterministic, and this one never leaves the process.
+    package init(of key: SigningKeyPair) {
+        pair = X25519KeyPair(secret: BLAKE2b.hash(key.sign(Array("mesh/1 key of a manager's seal".utf8))))
+    }
+
+    /// Nil where it is damaged, or wasn't sealed for this reader.
+    package func open(_ bytes: [UInt8]) -> [UInt8]? {
+        guard let parts = CBOR.elements(of: bytes, atLeast: 4), case let hint = publicKey.hint,
+            let wrapped = parts[2].elements.compactMap(\.asBytes).first(where: { $0.starts(with: hint) }),
+            let sealer = parts[0].asBytes.flatMap(X25519PublicKey.init), let number = parts[1].asNumber,
+            let sealed = parts[3].asBytes,
+            let key = try? pair.cipher(with: sealer, bound: sealer.bytes + publicKey.bytes)?
+                .open(nonce: number, associatedData: [], ciphertext: Array(wrapped[hint.count...])),
+            key.count == AEAD.keyByteCount
+        else { return nil }
+        return try? ChaChaPoly(key: SecretBytes(copying: key), usesBulkCipher: false)
+            .open(nonce: 0, associatedData: [], ciphertext: sealed)
+    }
+
+    /// Of the readers that a seal names.
+    static func hints(in bytes: [UInt8]) -> Set<[UInt8]> {
+        let entries: [CBOR] = CBOR.elements(of: bytes, atLeast: 4)?[2].elements ?? []
+        return Set(entries.compactMap(\.asBytes).map { Array($0.prefix(X25519PublicKey.hintBytes)) })
+    }
+}
+
+/// A class, since a copy would use its numbers again.
+package final class Sealer {
+    private let seed: [UInt8]
+    private let pair: X25519KeyPair
+    private var number: UInt64 = 0
+    private var ciphers: [X25519PublicKey: ChaChaPoly] = [:]
+
+    /// - Parameter seed: 32 random bytes that no other sealer gets.
+    package init(seed: [UInt8]) {
+        (self.seed, pair) = (seed, X25519KeyPair(secret: BLAKE2b.hash([], key: seed)))
+    }
+
+    package func seal(_ content: [UInt8], for readers: [X25519PublicKey]) -> [UInt8] {
+        number += 1
+        let key = BLAKE2b.hash(CBOR.unsigned(number).encoded(), key: seed)
+        let wrapped: [CBOR] = readers.compactMap { reader in
+            let cipher =
+                ciphers[reader] ?? pair.cipher(with: reader, bound: pair.publicKey.bytes + reader.bytes)
+            ciphers[reader] = cipher
+            return cipher.map {
+                .bytes(reader.hint + $0.seal(nonce: number, associatedData: [], plaintext: key))
+            }
+        }
+        if ciphers.count > 4 * Limits.registeredHostsMaximum { ciphers = [:] }
+        let sealed = ChaChaPoly(key: SecretBytes(copying: key), usesBulkCipher: false)
+            .seal(nonce: 0, associatedData: [], plaintext: content)
+        return CBOR.array([.bytes(pair.publicKey.bytes), .unsigned(number), .array(wrapped), .bytes(sealed)])
+            .encoded()
+    }
+}
+
+extension X25519PublicKey {
+    fileprivate static let hintBytes = 16
+
+    /// By which a reader finds its entry in a seal.
+    var hint: [UInt8] { BLAKE2b.hash(bytes, count: X25519PublicKey.hintBytes) }
+}
+
+extension X25519KeyPair {
+    /// Nil for a key of small order.
+    func cipher(with other: X25519PublicKey, bound: [UInt8]) -> ChaChaPoly? {
+        guard let shared = try? agree(with: other) else { return nil }
+        let key = shared.withUnsafeBytes { BLAKE2b.hash(bound, key: Array($0)) }
+        return ChaChaPoly(key: SecretBytes(copying: key), usesBulkCipher: false)
+    }
+}

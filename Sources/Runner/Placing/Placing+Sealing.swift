@@ -1,0 +1,139 @@
+// The border between this host and the domain's store: orders and statuses are sealed on their way out, and opened on their way in.
+
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct SealWatch {
+    var sealing = OrderSealing(seed: Sealer.random())
+    /// When keys, trust and the hosts of earlier releases are looked at next.
+    var looksAt = MonotonicTime(nanoseconds: 0)
+    /// By the files of their certificates.
+    fileprivate var keys: [String: ReaderKey] = [:]
+    /// Those for which this host's status was sealed.
+    fileprivate var readers: Set<Certificate> = []
+}
+
+extension Placing {
+    /// All that waits to be written. Orders wait until the store was read, and so their readers are known.
+    func takeUpdates() -> [(key: String, value: [UInt8])] {
+        let isReached = store?.isReached == true
+        let updates = store?.takeUpdates { isReached || OrderSealing.workload(of: $0) == nil } ?? []
+        // A host that was removed a moment ago reads no further order.
+        if updates.contains(where: { OrderSealing.workload(of: $0.key) != nil }) { readKeys() }
+        return updates.map { key, value in
+            (key, OrderSealing.workload(of: key) == nil ? value : seals.sealing.seal(value, under: key))
+        }
+    }
+
+    /// Nil where there is nothing to judge.
+    func opened(order value: [UInt8], under key: String) -> [UInt8]? {
+        let name = OrderSealing.workload(of: key)
+        guard let bytes = name == nil ? value : seals.sealing.open(value, under: key) else { return nil }
+        guard bytes != self.bytes(of: key), let new = PlacementOrder(accepted: bytes),
+            new.wish?.isOutline == true
+        else { return bytes }
+        guard let name, name == new.wish?.workload else { return nil }
+        guard mayRead(name) else { return bytes }
+        // Any host can strip a seal. An outline never replaces an order that this host has whole.
+        let whole = [key, new.key, PlacementOrder.formerPrefix + new.key].compactMap(self.bytes).first {
+            let known = PlacementOrder(accepted: $0)
+            return known?.issuedAt == new.issuedAt && known?.wish?.isOutline == false
+        }
+        return whole ?? bytes
+    }
+
+    private func mayRead(_ name: WorkloadName) -> Bool {
+        names.contains { $0.matches(name) } || seals.sealing.mayRead(name)
+    }
+
+    /// Whether this host has just come, and other hosts are about to seal orders for it.
+    func awaitsKeys(at now: MonotonicTime) -> Bool {
+        guard let heardAt = store?.heardAt, now < heardAt + Limits.keyWaitSpan else { return false }
+        return orders.values.contains { $0.order.wish.map { $0.isOutline && mayRead($0.workload) } == true }
+    }
+
+    var sealedStatus: [UInt8] {
+        seals.sealing.seal(status: placer.sheet) { volume in
+            works.values.filter { $0.volumes.contains(volume) }.map(\.workload).min()
+        }
+    }
+
+    /// A host of an earlier release doesn't refuse the orders that it can't read, so this says it in its place.
+    func withRefusals(_ status: HostSheet) -> HostSheet {
+        var status = status
+        for work in works.values where facts.earlier.isUnaware(status.host, of: work.workload) {
+            status.refusals[work.workload] = HostSheet.Refusal(
+                version: work.version,
+                reason: "its mesh can't read sealed orders (mesh upgrade --local there)")
+        }
+        return status
+    }
+
+    // MARK: Review
+
+    func reviewSeals(at now: MonotonicTime) {
+        guard store != nil else { return }
+        if seals.looksAt <= now {
+            seals.looksAt = now + Limits.heartbeatSpan / 2
+            readKeys()
+            readEarlierHosts(at: now)
+            for (key, value) in seals.sealing.takeRecords() { store?.write(key, value) }
+            if case let readers = seals.sealing.readerKeys, readers != seals.readers {
+                seals.readers = readers
+                placer.repeatStatus()
+                isOutdated = true
+            }
+        }
+        let keys = seals.sealing.repairs(
+            held: bytes, precedes: { $0 < host && placer.isAlive($0, at: now) }, at: now)
+        for key in keys { if let bytes = bytes(of: key) { store?.write(key, bytes) } }
+    }
+
+    /// A key is read again once its certificate has changed.
+    func readKeys() {
+        guard let trust = try? trust.current() else { return }
+        let paths = paths.withDomain
+        var files = [(certificate: paths.issuerCertificateFile, key: paths.issuerKeyFile)]
+        for folder in Set([paths.policyKeyFolder, paths.policyFolder]).sorted() {
+            files.append((folder + "/placement.cert", folder + "/placement.key"))
+        }
+        for file in files {
+            let bytes = OwnFile.read(file.certificate, atMost: Limits.certificateBytesMaximum + 1)
+            guard bytes != seals.keys[file.certificate]?.certificate.encoded else { continue }
+            seals.keys[file.certificate] = nil
+            guard let certificate = bytes.flatMap({ try? Certificate(canonical: $0) }),
+                let seed = OwnFile.read(file.key, atMost: 32), seed.count == 32
+            else { continue }
+            seals.keys[file.certificate] = ReaderKey(SigningKeyPair(seed: seed), certificate)
+            guard certificate.kind == .issuer, certificate.contents.names != names else { continue }
+            (names, isOutdated) = (certificate.contents.names, true)
+            store?.looksAt = Runner.now()
+        }
+        seals.sealing.use(files.compactMap { seals.keys[$0.certificate] }, trust, at: Runner.wall())
+    }
+
+    private func readEarlierHosts(at now: MonotonicTime) {
+        let others = placer.others.filter(\.isOfEarlierRelease).map {
+            (sheet: $0, isAlive: reports.beating.contains($0.host) && placer.isAlive($0.host, at: now))
+        }
+        var earlier = EarlierHosts()
+        if !others.isEmpty {
+            let file = OwnFile.read(paths.withDomain.knownHostsFile, atMost: Limits.hostsFileBytesMaximum)
+            let known = file.flatMap { try? KnownHosts(canonical: $0) }
+            earlier = EarlierHosts(others, known: known?.hosts ?? [:], own: host)
+        }
+        guard earlier != facts.earlier else { return }
+        (facts.earlier, seals.sealing.earlier, isOutdated) = (earlier, earlier, true)
+    }
+}
+
+extension Sealer {
+    static func random() -> [UInt8] { (0..<32).map { _ in UInt8.random(in: 0...255) } }
+}
+
+extension Limits {
+    /// For so long after a host has begun to take part, `mesh` waits for the orders that it may read.
+    static let keyWaitSpan = MonotonicTime.Span.seconds(3)
+}

@@ -1,0 +1,37 @@
+import Glibc
+import Primitives
+import SidecarProtocol
+import Transport
+
+/// Whole handshakes in memory, with X25519 alone and with ML-KEM beside it, in turns.
+enum HybridCost {
+    /// Prints the microseconds of processor time that both ends take together: a line for each pair of handshakes.
+    static func run(count: Int, library: String) -> Never {
+        guard let kem = MLKEM(library: library) else {
+            print("\(library) has no ML-KEM")
+            exit(1)
+        }
+        let domain = BenchDomain()
+        let (web, client) = (domain.credential("web"), domain.credential("client"))
+        let (source, target) = (CredentialSource(web), domain.target(web))
+        let hybrid = HybridAgreement(library: { kem }, makeSeed: SecretBytes.random(count:))
+        var gate = FirstFlightGate(source.firstFlightKeys)
+        for _ in 0..<count {
+            let spans: [Int] = [false, true].map { isHybrid in
+                let begin = microseconds()
+                let session = StateMachineFlood.honest(
+                    &gate, source, target, client, isHybrid ? hybrid : .off)
+                precondition(session?.isHybrid == isHybrid, "a handshake failed")
+                return microseconds() - begin
+            }
+            print(spans[0], spans[1])
+        }
+        exit(0)
+    }
+
+    private static func microseconds() -> Int {
+        var time = timespec()
+        clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
+        return time.tv_sec * 1_000_000 + time.tv_nsec / 1_000
+    }
+}

@@ -1,0 +1,230 @@
+import Placement
+import Primitives
+import SeededInput
+import SidecarProtocol
+import Testing
+
+/// Hosts around one store, of which each hears all.
+private struct SealedDomain {
+    static let name = try! WorkloadName(namespace: "default", name: "db")
+    static let key = PlacementOrder.key(of: name)
+    static let start = MonotonicTime(nanoseconds: 1)
+
+    let root = SealedDomain.pair(1)
+    let bundle: TrustBundle
+    var revoked: Set<[UInt8]> = []
+    var hosts: [String: OrderSealing] = [:]
+    var records: [(key: String, value: [UInt8])] = []
+    var trust: OrderTrust { OrderTrust(bundle: bundle, revoked: revoked) }
+
+    /// With the manager a, and b and g, which may run `default/*` and `guest/*`.
+    init() throws {
+        bundle = try IssuerDomain.localBundle(rootKey: root, at: JournalTests.begin)
+        try join("a", "*/*", operates: true)
+        try join("b", "default/*")
+        try join("g", "guest/*")
+    }
+
+    static func pair(_ seed: UInt8) -> SigningKeyPair {
+        SigningKeyPair(seed: [UInt8](repeating: seed, count: 32))
+    }
+    static func pair(of host: String) -> SigningKeyPair { pair(Array(host.utf8)[0]) }
+    static func pattern(_ text: String) throws -> IdentityPattern {
+        try IdentityPattern(parsing: text, namespace: "default", trustDomain: nil)
+    }
+
+    func operatorCertificate() throws -> Certificate {
+        try CertificateContents(
+            operating: .placement, in: bundle.trustDomain, key: Self.pair(2).publicKey, names: [.everything],
+            on: nil,
+            at: JournalTests.begin, for: .seconds(600), serial: 1
+        ).signed(by: root)
+    }
+
+    func keys(_ host: String, _ names: String, by signer: SigningKeyPair? = nil) throws -> [ReaderKey] {
+        let pair = Self.pair(of: host)
+        let entry = HostRegister.Host(
+            name: host, key: pair.publicKey, names: [try Self.pattern(names)], joined: JournalTests.begin)
+        let issuer = try entry.certificate(
+            of: bundle.trustDomain, by: signer ?? root, at: JournalTests.begin, serial: 1)
+        return [try #require(ReaderKey(pair, issuer))]
+    }
+
+    mutating func join(
+        _ host: String, _ names: String, operates: Bool = false, by signer: SigningKeyPair? = nil
+    ) throws {
+        var own = try keys(host, names, by: signer)
+        if operates { own.append(try #require(ReaderKey(Self.pair(2), try operatorCertificate()))) }
+        var sealing = hosts[host] ?? OrderSealing(seed: Self.pair(of: host).publicKey.bytes)
+        sealing.use(own, trust, at: JournalTests.begin)
+        records += sealing.takeRecords()
+        hosts[host] = sealing
+        for name in hosts.keys {
+            for (key, value) in records {
+                hosts[name]?.hear(record: value, under: key, at: JournalTests.begin)
+            }
+        }
+    }
+
+    /// With "hunter2" wherever a secret can stand.
+    func order() throws -> [UInt8] {
+        let secret = "hunter2"
+        var wish = Wish(
+            workload: Self.name, configuration: Array(secret.utf8), source: "db.yaml", folder: secret)
+        (wish.environment, wish.surroundings, wish.labels) = ([secret], [secret], [secret])
+        (wish.compiled, wish.programs, wish.paths) = (Array(secret.utf8), [secret], [secret])
+        wish.files = [CarriedFile(name: "key", mode: 0o400, user: 0, group: 0, content: Array(secret.utf8))]
+        var (site, backup) = (try Site(parsing: "db.example.com"), BackupSettings())
+        site.contents["key"] = secret
+        (backup.repository, backup.password, backup.before) = ("host:g", secret, secret)
+        (wish.place.sites, wish.place.data.backup, wish.place.count) = ([site], backup, .number(3))
+        return PlacementOrder(
+            domain: bundle.id, issuedAt: JournalTests.begin, subject: .run(wish, isStopped: false, turn: 2)
+        ).signed(by: Self.pair(2), certificate: try operatorCertificate())
+    }
+
+    /// - Returns: the store's value, and what each host makes of it.
+    @discardableResult
+    mutating func write(_ order: [UInt8], on host: String) throws -> (value: [UInt8], read: [String: [UInt8]])
+    {
+        let sealed = hosts[host]?.seal(order, under: Self.key)
+        let value = try #require(sealed)
+        var read: [String: [UInt8]] = [:]
+        for name in hosts.keys { read[name] = hosts[name]?.open(value, under: Self.key) }
+        return (value, read)
+    }
+
+    /// The hosts that write it anew at a time.
+    mutating func repairers(_ order: [UInt8], after span: MonotonicTime.Span = .seconds(0)) -> [String] {
+        let living = Set(hosts.keys)
+        return living.sorted().filter { host in
+            hosts[host]?.repairs(
+                held: { _ in order }, precedes: { $0 < host && living.contains($0) }, at: Self.start + span)
+                == [Self.key]
+        }
+    }
+}
+
+extension [UInt8] {
+    fileprivate var hasSecret: Bool { firstRange(of: Array("hunter2".utf8)) != nil }
+}
+
+@Suite("Sealed orders") struct OrderSealingTests {
+    @Test("an order opens on the hosts that may run it, and others get an outline of the same version")
+    func readers() throws {
+        var domain = try SealedDomain()
+        try domain.join("x", "*/*", by: SealedDomain.pair(9))
+        let order = try domain.order()
+        let (value, read) = try domain.write(order, on: "a")
+        #expect(order.hasSecret && !value.hasSecret)
+        #expect(read == ["a": order, "b": order, "g": value, "x": value])
+        let (whole, outline) = (try domain.trust.read(order), try domain.trust.read(value))
+        #expect(outline.version == whole.version && outline.wish?.isOutline == true)
+        #expect(outline.wish?.place.count == .number(3) && outline.wish?.place.data.backup?.host == "g")
+        #expect(domain.repairers(order).isEmpty)
+    }
+
+    @Test("a removed host reads no further order, and a host with new rights reads the standing ones")
+    func rights() throws {
+        var domain = try SealedDomain()
+        let order = try domain.order()
+        try domain.write(order, on: "a")
+        try domain.join("g", "default/*")
+        #expect(domain.repairers(order) == ["a"])
+        domain.revoked = [SealedDomain.pair(of: "b").publicKey.keyID]
+        try domain.join("a", "*/*", operates: true)
+        let (value, read) = try domain.write(order, on: "a")
+        #expect(read == ["a": order, "b": value, "g": order])
+    }
+
+    @Test("readers seal for a new host in turn, also without an operator's key, and keep the outline")
+    func joining() throws {
+        var domain = try SealedDomain()
+        let order = try domain.order()
+        try domain.write(order, on: "a")
+        try domain.join("c", "default/db")
+        #expect(domain.repairers(order) == ["a"])
+        domain.hosts["a"] = nil
+        #expect(domain.repairers(order, after: .milliseconds(300)) == ["b"])
+        let (value, read) = try domain.write(order, on: "b")
+        #expect(read == ["b": order, "c": order, "g": value])
+        #expect(try domain.trust.read(value).wish?.isOutline == true)
+        #expect(domain.repairers(order, after: .seconds(5)).isEmpty)
+    }
+
+    @Test("a seal without an outline gets one from a host with an operator's key")
+    func outline() throws {
+        var domain = try SealedDomain()
+        let order = try domain.order()
+        #expect(try domain.write(order, on: "b").read == ["a": order, "b": order])
+        #expect(domain.repairers(order) == ["a"])
+    }
+
+    @Test("plain text needs a living host that has signed that it is old, and that may run the workload")
+    func earlier() throws {
+        func isPlain(_ names: String, readsSealed: Bool = false, isAlive: Bool = true) throws -> Bool {
+            var known = KnownHost(name: "o", issuerKeyID: [], at: JournalTests.begin)
+            (known.names, known.readsSealedOrders) = (
+                [try SealedDomain.pattern(names), .meshOwn], readsSealed
+            )
+            var domain = try SealedDomain()
+            let statuses = ["o", "made-up"].map { (sheet: HostSheet(host: $0, begun: 1), isAlive: isAlive) }
+            domain.hosts["a"]?.earlier = EarlierHosts(statuses, known: ["o": known], own: "a")
+            return try domain.write(try domain.order(), on: "a").value.hasSecret
+        }
+        #expect(try isPlain("default/*"))
+        #expect(try !isPlain("guest/*"))
+        #expect(try !isPlain("*/*", readsSealed: true))
+        #expect(try !isPlain("*/*", isAlive: false))
+    }
+
+    @Test("a program's last words in a host's status open for the readers of its order alone")
+    func statuses() throws {
+        let domain = try SealedDomain()
+        var status = HostSheet(host: "b", begun: 1)
+        status.refusals[SealedDomain.name] = HostSheet.Refusal(version: 1, reason: "hunter2", kind: .failing)
+        status.setbacks = [Setback(SealedDomain.name, version: 1, .ended("hunter2"))]
+        var record = VolumeRecord(volumes: ["default/data"], epoch: 1)
+        record.backups.trouble = "rest:https://ann:hunter2@example.com"
+        (status.details.volumeRecords, status.details.copiesVolumes) = ([record], true)
+        let bytes = try #require(domain.hosts["b"]).seal(status: status) { _ in SealedDomain.name }
+        #expect(!bytes.hasSecret && domain.hosts["a"]?.open(status: bytes) == status)
+        let seen = try #require(domain.hosts["g"]?.open(status: bytes))
+        #expect(!seen.encoded().hasSecret && seen.refusals[SealedDomain.name]?.kind == .failing)
+    }
+
+    @Test("a salt changes the version, and is found again")
+    func salt() {
+        let plain = Wish(
+            workload: SealedDomain.name, configuration: Array("mesh: 1\n".utf8), source: "", folder: "/")
+        var salted = plain
+        salted.addSalt([UInt8](repeating: 7, count: 16))
+        #expect(plain.saltLine.isEmpty && salted.configuration == plain.configuration + salted.saltLine)
+        #expect(salted.version(turn: 0) != plain.version(turn: 0))
+    }
+}
+
+@Suite struct SealMutationTests {
+    @Test("no damage to a sealed order, a sealed status or a reader's record ends its reader")
+    func mutations() throws {
+        var domain = try SealedDomain()
+        var status = HostSheet(host: "b", begun: 1)
+        status.setbacks = [Setback(SealedDomain.name, version: 1, .ended("why"))]
+        let (keys, trust, record) = (try domain.keys("b", "default/*"), domain.trust, domain.records[0])
+        let seeds: [[UInt8]] = [
+            try domain.write(try domain.order(), on: "a").value, record.value,
+            try #require(domain.hosts["a"]).seal(status: status) { _ in nil },
+        ]
+        let property: Mutations.Property = (
+            "sealed-orders",
+            { bytes in
+                var sealing = OrderSealing(seed: [UInt8](repeating: 1, count: 32))
+                sealing.use(keys, trust, at: JournalTests.begin)
+                sealing.hear(record: bytes, under: record.key, at: JournalTests.begin)
+                _ = (sealing.open(bytes, under: SealedDomain.key), sealing.open(status: bytes))
+                _ = sealing.repairs(held: { _ in bytes }, precedes: { _ in false }, at: SealedDomain.start)
+            }
+        )
+        try Mutations.check("sealed-orders", of: [property], from: seeds)
+    }
+}
