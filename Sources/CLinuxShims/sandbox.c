@@ -60,18 +60,20 @@ static int enter_mount_namespace(const char **step) {
     return write_file("/proc/self/uid_map", users) < 0 ? -1 : write_file("/proc/self/gid_map", groups);
 }
 
-/// An empty tmpfs becomes the root; nothing of the old tree stays.
-static int change_root(const char **step) {
+/// An empty tmpfs becomes the root, or the working directory does. Nothing else of the old tree stays.
+static int change_root(int is_empty, const char **step) {
     *step = "make mounts private";
     if (mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0) {
         return -1;
     }
-    *step = "mount an empty root";
+    *step = is_empty ? "mount an empty root" : "mount its folder as the root";
     static const char *const folders[] = {"/tmp", "/run", "/proc", "/dev", "/etc"};
     const char *folder = NULL;
     for (size_t index = 0; index < sizeof folders / sizeof *folders && folder == NULL; index++) {
-        if (mount("none", folders[index], "tmpfs", MS_NOSUID | MS_NODEV | MS_NOEXEC,
-                  "mode=0700,size=64k,nr_inodes=8") == 0) {
+        int result = is_empty ? mount("none", folders[index], "tmpfs", MS_NOSUID | MS_NODEV | MS_NOEXEC,
+                                      "mode=0700,size=64k,nr_inodes=8")
+                              : mount(".", folders[index], NULL, MS_BIND | MS_REC, NULL);
+        if (result == 0) {
             folder = folders[index];
         }
     }
@@ -102,11 +104,14 @@ static int listen_in_root(const char *name, int *listener, const char **step) {
     return listen(*listener, 1024);
 }
 
+/// Landlock's first rights over files, and those of them that write, read, list, remove and make regular files.
+enum { ALL_FILES = (1 << 13) - 1, REGULAR_FILES = 1 << 1 | 1 << 2 | 1 << 3 | 1 << 5 | 1 << 8 };
+
 /// Best effort: older kernels have no Landlock, or none with scopes (Linux 6.12).
-static void restrict_scope(void) {
+static void restrict_scope(uint64_t denied) {
     struct {
         uint64_t files, network, scopes;
-    } rules = {.files = (1 << 13) - 1, .network = 0, .scopes = 3};
+    } rules = {.files = denied, .network = 0, .scopes = 3};
     if (syscall(SYS_landlock_create_ruleset, NULL, 0, 1) < 6) {
         return;
     }
@@ -117,18 +122,7 @@ static void restrict_scope(void) {
     }
 }
 
-int mesh_sandbox(unsigned descriptors, const char *socket_name, int *listener, const char **step) {
-    if (enter_mount_namespace(step) < 0 || change_root(step) < 0) {
-        return -1;
-    }
-    if (socket_name != NULL && listen_in_root(socket_name, listener, step) < 0) {
-        return -1;
-    }
-    *step = "make the empty root read-only";
-    unsigned long flags = MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC;
-    if (mount(NULL, "/", NULL, flags, NULL) < 0) {
-        return -1;
-    }
+static int give_up_rights(unsigned descriptors, uint64_t denied, const char **step) {
     *step = "make a user namespace without capabilities";
     // The root is the namespace's own now, so that the kernel doesn't take the process for chrooted.
     if (unshare(CLONE_NEWUSER) < 0 || mesh_drop_capabilities() < 0) {
@@ -144,6 +138,35 @@ int mesh_sandbox(unsigned descriptors, const char *socket_name, int *listener, c
     if (mesh_set_dumpable(0) < 0 || mesh_set_no_new_privileges() < 0) {
         return -1;
     }
-    restrict_scope();
+    restrict_scope(denied);
     return 0;
+}
+
+int mesh_sandbox(unsigned descriptors, const char *socket_name, int *listener, const char **step) {
+    if (enter_mount_namespace(step) < 0 || change_root(1, step) < 0) {
+        return -1;
+    }
+    if (socket_name != NULL && listen_in_root(socket_name, listener, step) < 0) {
+        return -1;
+    }
+    *step = "make the empty root read-only";
+    unsigned long flags = MS_REMOUNT | MS_BIND | MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC;
+    if (mount(NULL, "/", NULL, flags, NULL) < 0) {
+        return -1;
+    }
+    return give_up_rights(descriptors, ALL_FILES, step);
+}
+
+int mesh_sandbox_in_folder(unsigned descriptors, int folder, const char **step) {
+    // The working directory moves into the new namespace. The descriptor doesn't: `..` would lead out from it.
+    *step = "enter its folder";
+    if (fchdir(folder) < 0 || close(folder) < 0) {
+        return -1;
+    }
+    if (enter_mount_namespace(step) < 0 || change_root(0, step) < 0 ||
+        give_up_rights(descriptors, ALL_FILES & ~REGULAR_FILES, step) < 0) {
+        return -1;
+    }
+    *step = "open its folder";
+    return open("/", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 }

@@ -21,6 +21,7 @@ package enum Sidecar {
             exit(UserlandStackProcess.run(Array(arguments.dropFirst())))
         }
         if arguments.first == ScriptLaunch.verb { exit(ScriptProcess.run()) }
+        if arguments.first == StateLaunch.verb { exit(StateProcess.run()) }
         introduce()
         mesh_tune_allocator()
         mesh_set_dumpable(0)
@@ -118,7 +119,7 @@ package enum Sidecar {
     /// To be called before the first thread starts: the table of a process with several is grown only after
     /// a grace period of the kernel's, in which open(2) and socket(2) stand still. Measured in the middle of
     /// a launch: 6 to 9 ms.
-    private static func growDescriptorTable() {
+    static func growDescriptorTable() {
         let last = fcntl(launcherSocket, F_DUPFD_CLOEXEC, descriptorTableSize - 1)
         if last >= 0 { close(last) }
     }
@@ -127,7 +128,7 @@ package enum Sidecar {
     private static let descriptorTableSize: Int32 = 1024
 
     /// Every flow has a descriptor. Returns how many this process may have.
-    private static func raiseDescriptorLimit() -> Int {
+    static func raiseDescriptorLimit() -> Int {
         var limit = rlimit()
         guard getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else { return 1024 }
         var raised = limit

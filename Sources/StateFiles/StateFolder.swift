@@ -41,6 +41,14 @@ package final class StateFolder {
         guard folder >= 0 else { throw StateFolderError("open(\(path))") }
     }
 
+    /// The folder and its lock, for another process. The lock holds until both processes have closed it.
+    package var descriptors: [Int32] { [folder, lock] }
+
+    /// A folder that another process has opened and locked. `path` is for messages alone.
+    package init(path: String, descriptors: [Int32]) {
+        (self.path, folder, lock) = (path, descriptors[0], descriptors[1])
+    }
+
     deinit {
         for file in open { close(file.descriptor) }
         if lock >= 0 { close(lock) }

@@ -46,8 +46,13 @@ class Workload:
 
     @property
     def sidecars(self):
-        """The sidecar, without its userland stack."""
-        return [process for process in self._mesh_sidecars() if not self._is_stack(process)]
+        """The sidecar, without the processes that are started for it."""
+        return [process for process in self._mesh_sidecars() if not any(command_line(process)[1:])]
+
+    @property
+    def state_holders(self):
+        """The sidecar and the state's process."""
+        return self.sidecars + [process for process in self._mesh_sidecars() if command_line(process)[1:2] == ["state"]]
 
     @property
     def stacks(self):

@@ -1,4 +1,4 @@
-// `ConfinementProbe sidecar|node|issuer|rendezvous|scripts|none` closes a child of itself in for each attempt, as that process
+// `ConfinementProbe sidecar|node|issuer|rendezvous|state|scripts|none` closes a child of itself in for each attempt, as that process
 // closes itself in, and says what became of it: `NAME allowed`, `denied`, `killed`, or `open` without a filter.
 
 import CLinuxShims
@@ -15,6 +15,7 @@ func enter() -> [SystemError] {
     case "sidecar": Confinement.enterAsSidecar()
     case "node": Confinement.enterAsNode()
     case "issuer": Confinement.enterAsIssuer()
+    case "state": Confinement.enterAsState()
     case "scripts": Confinement.enterAsScripts()
     case "rendezvous": Confinement.enterAsRendezvous()
     default: []

@@ -67,9 +67,11 @@ struct ConfinementTests {
         #expect(names(results, "open").isEmpty)
     }
 
-    @Test("the issuer has no network besides", .enabled(if: geteuid() == 0, "needs root"))
-    func issuer() throws {
-        let results = try attempts(as: "issuer")
+    @Test(
+        "the issuer and the state have no network besides", .enabled(if: geteuid() == 0, "needs root"),
+        arguments: ["issuer", "state"])
+    func issuer(role: String) throws {
+        let results = try attempts(as: role)
         #expect(names(results, "allowed") == Self.ordinary)
         #expect(names(results, "denied") == Self.refused.union(["tcp", "unix", "ping", "spawn"]))
         #expect(

@@ -16,7 +16,7 @@ struct DocumentTests {
     static let roles: [(name: String, calls: [SystemCall])] = [
         ("sidecar", Confinement.sidecarCalls), ("node", Confinement.nodeCalls),
         ("issuer", Confinement.issuerCalls), ("scripts", Confinement.scriptsCalls),
-        ("rendezvous", Confinement.rendezvousCalls),
+        ("rendezvous", Confinement.rendezvousCalls), ("state", Confinement.stateCalls),
     ]
 
     @Test("is the one of the documentation")

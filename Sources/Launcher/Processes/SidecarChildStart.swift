@@ -1,5 +1,5 @@
 // Starting processes for a sidecar, whose filter of system calls lets it execute nothing: the userland stack,
-// and what runs scripts.
+// the state, and the process that runs scripts.
 
 import CLinuxShims
 import Glibc

@@ -50,10 +50,7 @@ struct SidecarSupervision {
     let userNamespace: Int32
     private var network: (message: SidecarNetwork, descriptors: [Int32])?
     private var workload: pid_t?
-    /// The userland stack's processes that haven't been reaped; the last one is the sidecar's.
-    private var stacks: [pid_t] = []
-    /// So those that run scripts.
-    private var scripts: [pid_t] = []
+    private(set) var children = SidecarChildren()
     /// Gateways that have handed over, with the launcher's ends of their sockets.
     private var predecessors: [pid_t: Int32] = [:]
     /// Nil while the sidecar has the launch's own id.
@@ -154,7 +151,7 @@ struct SidecarSupervision {
         speech = 0
         wordBy = nil
         kept.sidecarEnded()
-        endChildren()
+        children.end(nil)
         isReady = false
         restartAt = now &+ pause
         // Where none stays the program hears so, instead of waiting for the next.
@@ -165,14 +162,17 @@ struct SidecarSupervision {
     // MARK: What it does
 
     /// When `act` is to be called, in nanoseconds.
-    var next: UInt64? { [restartAt, wordBy].compactMap { $0 }.min() }
+    var next: UInt64? { [nextStart, wordBy].compactMap { $0 }.min() }
+
+    /// The last sidecar's state holds its folder's lock until it is gone. A sidecar beside it would take another folder.
+    private var nextStart: UInt64? { children.has(.state) ? nil : restartAt }
 
     mutating func act(at now: UInt64, launcher: pid_t) throws(LaunchFailure) {
         if let wordBy, now >= wordBy {
             kept.giveUp()
             introduce()
         }
-        if let restartAt, now >= restartAt { try restart(at: now, launcher: launcher) }
+        if let nextStart, now >= nextStart { try restart(at: now, launcher: launcher) }
     }
 
     /// Starts the next incarnation. A failure is tried again after the next pause.
@@ -218,58 +218,33 @@ struct SidecarSupervision {
         if let packets = kept.packets.begin(own: plan.ownAddress.v4) { send(.packets, [packets]) }
     }
 
-    /// Starts the userland stack that the sidecar asks for; it ends with that sidecar.
+    /// Starts a process that the sidecar asks for.
     ///
-    /// - Parameter descriptors: the stack's end of the channel, and its log; the caller closes them.
-    mutating func startStack(_ descriptors: [Int32], launcher: pid_t) {
-        endStack()
-        guard let network, network.message.hasTAP, let tap = network.descriptors.last,
-            descriptors.count == 2
-        else { return }
-        let own = IPv4Address(number: plan.ownAddress.v4)
+    /// - Parameter descriptors: its end of the channel, its log, and any that it needs besides. The caller closes them.
+    mutating func start(_ kind: SidecarChildren.Kind, _ descriptors: [Int32], launcher: pid_t) {
+        guard descriptors.count >= 2 else { return }
+        var given: [Int32] = [descriptors[0]] + descriptors[2...]
+        let arguments: [String]
+        switch kind {
+        case .stack:
+            guard let network, network.message.hasTAP, let tap = network.descriptors.last else { return }
+            let own = IPv4Address(number: plan.ownAddress.v4)
+            arguments = [StackLaunch.verb, network.message.datapath.rawValue, own.description]
+            given = [descriptors[0], tap]
+        case .scripts: arguments = [ScriptLaunch.verb]
+        case .state:
+            arguments = [StateLaunch.verb]
+            Packet.send(StateLaunch.receipt, to: descriptors[0])
+        }
         let seed = SidecarChildSeed(
-            command: [plan.sidecar, StackLaunch.verb, network.message.datapath.rawValue, own.description],
-            descriptors: [descriptors[0], tap], log: descriptors[1], launcher: launcher)
-        // Where it can't be started its channel ends, and the sidecar asks again after a pause.
-        if let stack = try? seed.start(in: userNamespace) { stacks.append(stack) }
-    }
-
-    func endStack() {
-        if let stack = stacks.last { kill(stack, SIGKILL) }
-    }
-
-    /// Starts the process that runs scripts, in the same way.
-    ///
-    /// - Parameter descriptors: its end of the channel, and its log; the caller closes them.
-    mutating func startScripts(_ descriptors: [Int32], launcher: pid_t) {
-        endScripts()
-        guard descriptors.count == 2 else { return }
-        let seed = SidecarChildSeed(
-            command: [plan.sidecar, ScriptLaunch.verb], descriptors: [descriptors[0]],
-            log: descriptors[1], launcher: launcher)
-        if let process = try? seed.start(in: userNamespace) { scripts.append(process) }
-    }
-
-    func endScripts() {
-        if let process = scripts.last { kill(process, SIGKILL) }
-    }
-
-    func endChildren() {
-        endStack()
-        endScripts()
+            command: [plan.sidecar] + arguments, descriptors: given, log: descriptors[1], launcher: launcher)
+        children.start(kind, seed, in: userNamespace)
     }
 
     /// - Returns: false where the process is none that was started for a sidecar.
     mutating func reapedChild(_ process: pid_t) -> Bool {
-        if let index = stacks.firstIndex(of: process) {
-            stacks.remove(at: index)
-        } else if let index = scripts.firstIndex(of: process) {
-            scripts.remove(at: index)
-        } else if let control = predecessors.removeValue(forKey: process) {
-            close(control)
-        } else {
-            return false
-        }
+        guard let control = predecessors.removeValue(forKey: process) else { return children.reaped(process) }
+        close(control)
         return true
     }
 

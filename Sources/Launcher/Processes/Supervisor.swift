@@ -248,10 +248,12 @@ final class Supervisor {
         case .failed(let why):
             if !isRunning { fail(why, fix: "") }
         case .needsNode: startNode()
-        case .startStack: sidecar.startStack(descriptors, launcher: launcher)
-        case .endStack: sidecar.endStack()
-        case .startScripts: sidecar.startScripts(descriptors, launcher: launcher)
-        case .endScripts: sidecar.endScripts()
+        case .startStack: sidecar.start(.stack, descriptors, launcher: launcher)
+        case .endStack: sidecar.children.end(.stack)
+        case .startScripts: sidecar.start(.scripts, descriptors, launcher: launcher)
+        case .endScripts: sidecar.children.end(.scripts)
+        case .startState: sidecar.start(.state, descriptors, launcher: launcher)
+        case .endState: sidecar.children.end(.state)
         case .refused(let what): refusals.tell(what)
         case .speaks(let version): sidecar.speaks(version)
         case .keep(let name): sidecar.keep(name, descriptors)

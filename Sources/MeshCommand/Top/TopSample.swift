@@ -52,8 +52,10 @@ struct TopSample {
         received = sums["tcp_read_bytes_total"] ?? 0
         denied = TopSample.count(sums["mesh_denied_total"])
         cut = TopSample.count(sums["mesh_flows_cut_total"])
-        processor = sums["process_cpu_seconds_total"] ?? 0
-        memory = TopSample.count(sums["process_resident_memory_bytes"])
+        processor = (sums["process_cpu_seconds_total"] ?? 0) + (sums["mesh_state_cpu_seconds_total"] ?? 0)
+        memory =
+            TopSample.count(sums["process_resident_memory_bytes"])
+            + TopSample.count(sums["mesh_state_resident_memory_bytes"])
         recordsLost = TopSample.count(sums["mesh_records_lost"])
         isPressed = (sums["mesh_records_pressed"] ?? 0) > 0
         takenAt = time

@@ -25,11 +25,17 @@ package struct GroupTrouble: Hashable, Sendable {
         case outdated
         /// Those that are there belong to another group of this workload.
         case divided
+        /// The state's process has ended, and the next one hasn't opened its files yet.
+        case ended
     }
 
     package var kind: Kind
     package var text: String
     package var fix: String
+
+    package init(kind: Kind, text: String, fix: String) {
+        (self.kind, self.text, self.fix) = (kind, text, fix)
+    }
 
     /// No command is answered meanwhile.
     package var stops: Bool { kind != .pair }

@@ -143,11 +143,12 @@ extension StrongReplica {
             greet(instance, known: known)
             return refuse(place, "its folder is older than what it has said before")
         }
-        lives[greeting.node] = greeting.life
+        // Its state may have been started again behind a session whose end wasn't seen here.
+        let isRestarted = lives.updateValue(greeting.life, forKey: greeting.node) != greeting.life
         if greeting.isGuest {
             self.core?.holdBack(greeting.node, until: now.monotonic + Limits.groupGuestPatience)
         }
-        let isNew = peers[place].node == nil
+        let isNew = peers[place].node == nil || isRestarted
         peers[place].node = greeting.node
         (peers[place].isGuest, peers[place].isWitness) = (greeting.isGuest, greeting.isWitness)
         peers[place].takesPieces = greeting.takesPieces

@@ -149,12 +149,38 @@ extension Driver {
         }
     }
 
+    private static func residentBytes(of process: String) -> UInt64? {
+        let pages = InstanceFile.read("/proc/\(process)/statm").map { String(decoding: $0, as: UTF8.self) }
+        let resident = pages?.split(separator: " ").dropFirst().first.flatMap { UInt64($0) }
+        return resident.map { $0 * UInt64(sysconf(Int32(_SC_PAGESIZE))) }
+    }
+
+    private static func seconds(of clock: clockid_t) -> Double {
+        var used = timespec()
+        clock_gettime(clock, &used)
+        return Double(used.tv_sec) + Double(used.tv_nsec) / 1e9
+    }
+
+    private func writeState(to text: inout MetricsText) {
+        guard let state else { return }
+        text.single(
+            "mesh_state_restarts_total", .counter, "Ends of the state's process under this sidecar.",
+            state.restarts)
+        var clock = clockid_t()
+        guard let process = state.processID, let resident = Driver.residentBytes(of: String(process)),
+            clock_getcpuclockid(process, &clock) == 0
+        else { return }
+        text.single(
+            "mesh_state_resident_memory_bytes", .gauge, "Resident memory of the state's process.", resident)
+        text.family("mesh_state_cpu_seconds_total", .counter, "CPU time used by the state's process.") {
+            $0.sample([], seconds: Driver.seconds(of: clock))
+        }
+    }
+
     private func writeProcess(to text: inout MetricsText) {
-        let pages = InstanceFile.read("/proc/self/statm").map { String(decoding: $0, as: UTF8.self) }
-        if let resident = pages?.split(separator: " ").dropFirst().first.flatMap({ UInt64($0) }) {
-            text.single(
-                "process_resident_memory_bytes", .gauge, "Resident memory.",
-                resident * UInt64(sysconf(Int32(_SC_PAGESIZE))))
+        writeState(to: &text)
+        if let resident = Driver.residentBytes(of: "self") {
+            text.single("process_resident_memory_bytes", .gauge, "Resident memory.", resident)
         }
         let secrets = SecretMemory.pages
         text.family("mesh_secret_memory_bytes", .gauge, "Pages of keys, by whether they are locked.") {
@@ -164,11 +190,9 @@ extension Driver {
         }
         text.single(
             "mesh_confinement_failures", .gauge, "What the kernel wouldn't let this process give up.",
-            counters.confinementFailures)
-        var used = timespec()
-        clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used)
+            counters.confinementFailures + (state?.confinementFailures ?? 0))
         text.family("process_cpu_seconds_total", .counter, "CPU time used.") { family in
-            family.sample([], seconds: Double(used.tv_sec) + Double(used.tv_nsec) / 1e9)
+            family.sample([], seconds: Driver.seconds(of: CLOCK_PROCESS_CPUTIME_ID))
         }
         text.single(
             "process_start_time_seconds", .gauge, "When the sidecar started, as Unix time.",

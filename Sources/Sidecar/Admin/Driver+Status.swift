@@ -61,6 +61,7 @@ extension Driver {
         // Without a program this process does the work.
         if let process = isGateway ? getpid() : workloadProcess { json.member("workload_pid", process) }
         json.member("sidecar_pid", getpid())
+        if let process = state?.processID { json.member("state_pid", process) }
         json.member("uptime_seconds", uptime.milliseconds / 1000)
     }
 

@@ -51,9 +51,9 @@ extension Driver {
         case .probe(let port): probe(port)
         case .sayWhenSeen(let link): feed(.portsSeen(link))
         case .releaseDial(let dial): releaseDial(dial)
-        case .replicaUp(let replica): state?.replicaUp(replica)
-        case .replicaDown(let replica): state?.replicaDown(replica)
-        case .replicated(let message, let replica): state?.received(message, from: replica)
+        case .replicaUp(let replica): state?.send(.replicaUp(replica))
+        case .replicaDown(let replica): state?.send(.replicaDown(replica))
+        case .replicated(let message, let replica): state?.send(.received(message, from: replica))
         case .record(let record):
             note(record)
             metrics.count(record)

@@ -17,6 +17,11 @@ extension Driver {
         let folder = paths.stateDataFolder(workload)
         let slot = try StateSlot.take(in: folder)
         stateSlot = slot
+        state = StateService(
+            folder: slot.folder, sockets: socketEvents,
+            tellLauncher: { [unowned self] in tellLauncher($0, $1) },
+            handler: { [unowned self] in handle($0) })
+        state?.start()
         if core.configuration.consistency == .witness {
             stateFounding = .joins
             return
@@ -39,55 +44,77 @@ extension Driver {
 
     /// Once the listener for `state.mesh` is wanted, and before the namespaces may be there.
     func startState() {
-        guard state == nil, let stateSlot, let domain = credentials?.current.bundle.id,
+        guard let state, state.settings == nil, let stateSlot, let domain = credentials?.current.bundle.id,
             let eventual = StateGroup(ReplicaGroup.eventual(of: workload, in: domain)),
             let strong = StateGroup(ReplicaGroup.strong(of: workload, in: domain))
         else { return }
-        let settings = StateService.Settings(
-            workload: workload.description, slot: stateSlot, group: stateFounding == nil ? eventual : strong,
-            otherGroup: stateFounding == nil ? strong : eventual, configuration: core.configuration.state,
-            founding: stateFounding,
-            isGuest: launch.joins && !isKept, isWitness: core.configuration.consistency == .witness,
-            outbox: channels.outbox)
-        do {
-            state = try StateService(
-                settings, address: range.state, logger: logger, eventLoop: loop
-            ) { [unowned self] in handle($0) }
-            isStateAwaited = true
-            // A long log is read while the workload begins, whose first command waits.
-            loop.assumeIsolated().scheduleTask(in: .nanoseconds(Int64(Limits.stateStartPatience.nanoseconds)))
-            {
-                [unowned self] in stateCame()
-            }
-            // Sessions with other replicas may be up already, of which it hears now.
-            feed(.stateBegan)
-        } catch {
-            logger.error("no state: \(error)")
+        let isStrong = stateFounding != nil
+        let founds: UInt64? = if case .founds(let group) = stateFounding { group } else { nil }
+        state.begin(
+            StateSettings(
+                workload: workload.description, path: stateSlot.folder.path, replica: stateSlot.name,
+                group: isStrong ? strong : eventual, otherGroup: isStrong ? eventual : strong,
+                configuration: core.configuration.state, address: range.state.description, isStrong: isStrong,
+                founds: founds, isGuest: launch.joins && !isKept,
+                isWitness: core.configuration.consistency == .witness))
+        isStateAwaited = true
+        // A long log is read while the workload begins, whose first command waits.
+        socketEvents.later(.nanoseconds(Int64(Limits.stateStartPatience.nanoseconds))) { [unowned self] in
+            stateCame()
         }
     }
 
     private func handle(_ event: StateService.Event) {
         switch event {
-        case .send(let message, let replica): feed(.replicate(message, to: replica))
-        case .opened: stateCame()
-        case .leads(let leads):
-            leadsState = leads
-            // Who leads has the group on its disk.
-            if leads, case .founds = stateFounding { confirmGroup() }
-        case .told(let text): tellLauncher(.refused(text))
-        case .troubled(let trouble): stateTrouble = trouble
-        case .failed(let why):
-            // Better no sidecar than one that forgets what it has said.
+        case .report(let report): handle(report)
+        case .listens(let listens): feed(listens ? .stateBegan : .stateEnded)
+        case .ended(let why): stateEnded(why)
+        case .lost(let why):
+            // The launcher starts the next sidecar.
             fail("the state can't be kept: \(why)")
             exit(1)
         }
+    }
+
+    private func handle(_ report: StateProcessReport) {
+        switch report {
+        case .send(let message, let replica): feed(.replicate(message, to: replica))
+        case .published(let channel, let text): channels.publish((channel, text))
+        case .opened:
+            stateTrouble = nil
+            stateCame()
+        case .leads(let leads):
+            leadsState = leads
+            // A leader has the group on its disk.
+            if leads, case .founds = stateFounding { confirmGroup() }
+        case .told(let text):
+            logger.notice("\(text)")
+            tellLauncher(.refused(text))
+        case .troubled(let trouble): stateTrouble = trouble
+        case .log(let level, let text): logger.log(level: Logger.Level(level), "\(text)")
+        case .began, .failed, .role, .startScripts, .endScripts: break
+        }
+    }
+
+    /// A launch fails by it. Under a program that runs, only the connections to the state end.
+    private func stateEnded(_ why: String?) {
+        leadsState = false
+        let text =
+            why.map { "the state can't be kept: \($0)" } ?? "the state's process has crashed or was killed"
+        guard stage != .starting else { return fail(text) }
+        guard stateTrouble?.text != text else { return }
+        stateTrouble = GroupTrouble(
+            kind: .ended, text: text,
+            fix: "it is started again from its folder; its clients have to connect anew")
+        logger.error("\(text); it is started again from its folder")
+        tellLauncher(.refused("\(text); it is started again from its folder"))
     }
 
     /// Other replicas may need this one for a moment more, and are told that it ends.
     func leaveState() {
         guard let state else { return }
         leadsState = true
-        state.leave()
+        state.send(.leave)
     }
 
     private func confirmGroup() {

@@ -2,7 +2,6 @@
 
 import CLinuxShims
 import Glibc
-import Logging
 import Primitives
 import ReplicatedState
 import Transport
@@ -40,7 +39,7 @@ final class ScriptClient: ScriptEngine {
 
     deinit { if channel >= 0 { close(channel) } }
 
-    static func level(_ number: Int) -> Logger.Level {
+    static func level(_ number: Int) -> LogLevel {
         switch number {
         case ...1: .debug
         case 2: .notice

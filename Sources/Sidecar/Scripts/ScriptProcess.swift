@@ -10,7 +10,7 @@ import Transport
 enum ScriptProcess {
     private static let channel = ScriptLaunch.channelDescriptor
 
-    /// Serves until the sidecar closes the channel. The libraries are loaded first; then the process is closed
+    /// Serves until the state closes the channel. The libraries are loaded first; then the process is closed
     /// in, and only then reads.
     ///
     /// - Returns: the exit code.
@@ -55,8 +55,8 @@ extension Confinement {
 extension SystemCalls {
     /// It has one thread, its channel and its memory.
     static let scripts: [SystemCall] = [
-        SystemCall("read", SYS_read, because: "the channel to the sidecar"),
-        SystemCall("write", SYS_write, because: "the channel to the sidecar, the log"),
+        SystemCall("read", SYS_read, because: "the channel to the state"),
+        SystemCall("write", SYS_write, because: "the channel to the state, the log"),
         SystemCall("writev", SYS_writev, because: "what libc says when it aborts"),
         SystemCall("brk", SYS_brk, because: "malloc's heap"),
         SystemCall("mmap", SYS_mmap, .lacks(2, PROT_EXEC), only: "not executable", because: "malloc"),

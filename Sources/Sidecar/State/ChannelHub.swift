@@ -3,10 +3,10 @@
 //
 // Theory of operation
 //
-//   PUBLISH ── state's thread ──▶ outbox ──▶ hub ──▶ a sender each ──▶ stream ──▶ the other sidecar
-//   program ◀── its SUBSCRIBE ◀── state's thread ◀── a receiver each ◀── stream ◀── the other sidecar
+//   PUBLISH ── state's process ──▶ hub ──▶ a sender each ──▶ stream ──▶ the other sidecar
+//   program ◀── its SUBSCRIBE ◀── state's process ◀── a receiver each ◀── stream ◀── the other sidecar
 //
-//   The core decides on each stream, as on a flow. A publisher's sidecar gets credit for what the state's thread here
+//   The core decides on each stream, as on a flow. A publisher's sidecar gets credit for what the state here
 //   has taken, so that what waits anywhere is bounded.
 
 import Logging
@@ -15,7 +15,9 @@ import Primitives
 import SidecarProtocol
 import Transport
 
-final class ChannelHub {
+final class ChannelHub: TurnUser {
+    typealias Message = (channel: [UInt8], text: [UInt8])
+
     struct Counts {
         var published: UInt64 = 0
         var heard: UInt64 = 0
@@ -34,14 +36,10 @@ final class ChannelHub {
     private var past = Counts()
     /// What is on record, of each stream: the rules by which messages weren't let through.
     private var denials: [FlowHandle: Set<String>] = [:]
-    let outbox: ChannelOutbox
+    /// Messages of this turn, for all subscribers.
+    private var published: [Message] = []
 
-    init(_ driver: Driver) {
-        self.driver = driver
-        let loop = driver.loop
-        let bound = NIOLoopBound(driver, eventLoop: loop)
-        outbox = ChannelOutbox { loop.execute { bound.value.channels.sendPublished() } }
-    }
+    init(_ driver: Driver) { self.driver = driver }
 
     var counts: Counts {
         var counts = past
@@ -66,13 +64,19 @@ final class ChannelHub {
         }
         end.join(link, stream)
         subscribers[id] = end
-        outbox.watch(true)
+        driver.state?.watch(true)
         driver.feed(.streamOpened(id, stream))
     }
 
-    private func sendPublished() {
-        let (messages, missed) = outbox.take()
-        for stream in subscribers.values { stream.send(messages, missed: missed) }
+    func publish(_ message: Message) {
+        if published.isEmpty { driver.socketEvents.atTurnsEnd(self) }
+        published.append(message)
+    }
+
+    func endTurn() {
+        let messages = published
+        published = []
+        for stream in subscribers.values { stream.send(messages) }
     }
 
     // MARK: Subscribing
@@ -94,13 +98,11 @@ final class ChannelHub {
     }
 
     /// For the program's subscribers. `done` is called on the event loop, once they have it.
-    func deliver(_ messages: [ChannelOutbox.Message], done: @escaping @Sendable () -> Void) {
-        let loop = driver.loop
+    func deliver(_ messages: [Message], done: @escaping () -> Void) {
         guard let state = driver.state else { return done() }
-        state.publish(messages) { loop.execute(done) }
+        for (channel, text) in messages { state.send(.hear(channel: channel, text: text)) }
+        state.role { _ in done() }
     }
-
-    var loop: any EventLoop { driver.loop }
 
     // MARK: Changes and ends
 
@@ -128,7 +130,7 @@ final class ChannelHub {
         denials[id] = nil
         if let stream = subscribers.removeValue(forKey: id) {
             past.add(stream)
-            if subscribers.isEmpty { outbox.watch(false) }
+            if subscribers.isEmpty { driver.state?.watch(false) }
             return true
         }
         guard let stream = publishers.removeValue(forKey: id) else { return false }
@@ -192,15 +194,14 @@ final class SubscriberStream: StreamEnd {
 
     func join(_ link: PeerLink, _ stream: StreamID) { (self.link, self.stream) = (link, stream) }
 
-    func send(_ messages: [ChannelOutbox.Message], missed: UInt64) {
-        var hasMissed = missed > 0
+    func send(_ messages: [ChannelHub.Message]) {
+        var hasMissed = false
         for message in messages {
             let outcome = sender.offer(message.text, to: message.channel) {
                 hub.isAllowed($0, on: id, &verdicts)
             }
             if outcome == .missed { hasMissed = true }
         }
-        if missed > 0 { sender.miss(missed) }
         flush()
         if hasMissed, !isBehind { hub.fellBehind(peer, on: id) }
         isBehind = hasMissed || (isBehind && sender.waitingByteCount > 0)
@@ -259,8 +260,7 @@ final class PublisherStream: StreamEnd {
                 try receiver.receive(bytes) { hub.isAllowed($0, on: id, &verdicts) }
             }
             guard !messages.isEmpty else { return consumed(count) }
-            let bound = NIOLoopBound(self, eventLoop: hub.loop)
-            hub.deliver(messages) { bound.value.consumed(count) }
+            hub.deliver(messages) { self.consumed(count) }
         } catch {
             link?.reset(stream, .protocolError)
             hub.ended(id, .protocolError)

@@ -1,7 +1,6 @@
 // The shell around a replica: what it decides is carried out here, on the state's thread.
 
 import Glibc
-import Logging
 import Primitives
 import ReplicatedState
 import SidecarProtocol
@@ -11,21 +10,13 @@ import Transport
 /// A replica's shell, whatever the kind of the replica.
 protocol StateKeeping: StateLoopOwner {
     func start()
-    func replicaUp(_ peer: InstanceID)
-    func replicaDown(_ peer: InstanceID)
-    func received(_ message: [UInt8], from peer: InstanceID)
-    func hear(_ messages: [ChannelOutbox.Message])
-    var role: String? { get }
-    func leave()
-    func close(_ done: @escaping () -> Void)
 }
 
 /// `@unchecked Sendable`: made and used on the state's thread, apart from the disk's outcomes, which are posted.
 final class StateKeeper<Replica: SharedState & ~Copyable>: StateKeeping, @unchecked Sendable {
     private let loop: StateLoop
-    private let logger: Logger
-    private let report: @Sendable (StateService.Event) -> Void
-    private let outbox: ChannelOutbox?
+    private let reporter: StateReporter
+    private let end: @Sendable () -> Void
     private let pulse: StatePulse?
     private var replica: Replica
     private var disk: StateDisk?
@@ -36,36 +27,30 @@ final class StateKeeper<Replica: SharedState & ~Copyable>: StateKeeping, @unchec
     /// How long the disk took for the last one.
     private var lastSpan = MonotonicTime.Span.seconds(1)
     private var effects: [StateReplica.Effect] = []
-    private var whenClosed: (() -> Void)?
+    /// Other workloads subscribe.
+    private var isWatched = false
     private var isReady = false
     /// What the workload's config grants its state, in bytes.
     let memory: Int
 
-    init(
-        _ settings: StateService.Settings, _ replica: consuming Replica, loop: StateLoop, logger: Logger,
-        report: @escaping @Sendable (StateService.Event) -> Void
-    ) {
-        self.loop = loop
-        self.logger = logger
-        self.report = report
-        outbox = settings.outbox
-        pulse = settings.pulse
+    init(_ settings: StateSettings, _ replica: consuming Replica, in around: StateSurroundings) {
+        (loop, reporter, pulse, end) = (around.loop, around.reporter, around.pulse, around.end)
         memory = Int(clamping: settings.configuration.memory)
         self.replica = replica
         self.replica.use(
-            ScriptClient(starter: LauncherScriptStarter(launcher: Sidecar.launcherSocket)) {
-                logger.log(level: ScriptClient.level($0), "script: \($1)")
+            ScriptClient(starter: reporter) { [reporter] in
+                reporter.add(.log(ScriptClient.level($0), "script: \($1)"))
             })
         if let pulse { self.replica.leavePulses { pulse.leave($0) } }
         do {
-            disk = try StateDisk(folder: settings.slot.folder) { [weak loop] outcome, span in
+            disk = try StateDisk(folder: around.folder) { [weak loop] outcome, span in
                 loop?.post(isUrgent: false) { [weak self] in
                     self?.jobs -= 1
                     self?.handle(outcome, after: span)
                 }
             }
         } catch {
-            report(.failed("\(error)"))
+            fail("\(error)")
         }
     }
 
@@ -79,6 +64,8 @@ final class StateKeeper<Replica: SharedState & ~Copyable>: StateKeeping, @unchec
     func start() {
         replica.open(at: Now.current(), effects: &effects)
         carryOut()
+        // Those that came with the settings.
+        loop.post { self.takeRequests() }
     }
 
     private func handle(_ outcome: DiskOutcome, after span: MonotonicTime.Span) {
@@ -126,7 +113,7 @@ final class StateKeeper<Replica: SharedState & ~Copyable>: StateKeeping, @unchec
     }
 
     func givenUp(_ client: ClientID, because reason: String) {
-        logger.warning("state: client \(client.number) is disconnected: \(reason)")
+        reporter.add(.log(.warning, "state: client \(client.number) is disconnected: \(reason)"))
     }
     func closed(_ client: ClientID) { replica.closed(client, at: Now.current()) }
     func paused(_ client: ClientID, _ isPaused: Bool) { replica.paused(client, isPaused) }
@@ -135,6 +122,7 @@ final class StateKeeper<Replica: SharedState & ~Copyable>: StateKeeping, @unchec
     func turnEnded() {
         work { replica.endTurn(at: $0, effects: &effects) }
         carryOut()
+        reporter.flush()
         replica.takeOutput { client, bytes, closes in
             if !bytes.isEmpty { loop.write(bytes, to: client) }
             if closes { loop.end(client) }
@@ -146,42 +134,48 @@ final class StateKeeper<Replica: SharedState & ~Copyable>: StateKeeping, @unchec
     var wantsOutcomes: Bool { replica.wantsOutcomes }
     func nextDeadline() -> MonotonicTime? { replica.nextDeadline(at: Now.current()) }
 
-    // MARK: Replicas
+    // MARK: The sidecar
 
-    var role: String? { replica.role }
-
-    func replicaUp(_ peer: InstanceID) {
-        replica.replicaUp(peer, at: Now.current(), effects: &effects)
-        carryOut()
+    func readSidecar() {
+        // A long command leaves much behind it, which is heard before any replica is given up.
+        for _ in 0..<64 {
+            let input = reporter.channel.fill()
+            guard input != .end else { return end() }
+            takeRequests()
+            guard input == .more else { return }
+        }
     }
 
-    func replicaDown(_ peer: InstanceID) {
-        replica.replicaDown(peer, at: Now.current(), effects: &effects)
-        carryOut()
+    private func takeRequests() {
+        do throws(StateChannel.Malformed) {
+            while let frame = try reporter.channel.next() {
+                take(try StateRequest(frame))
+                carryOut()
+            }
+        } catch { fail("a message of its sidecar can't be read") }
     }
 
-    func received(_ message: [UInt8], from peer: InstanceID) {
-        work { replica.received(message, from: peer, at: $0, effects: &effects) }
-        carryOut()
+    private func take(_ request: StateRequest) {
+        switch request {
+        case .begin: break
+        case .listen: if let socket = reporter.channel.takeDescriptor() { loop.listen(socket) }
+        case .adopt(let address):
+            if let socket = reporter.channel.takeDescriptor() { loop.adopt(socket, from: address) }
+        case .replicaUp(let peer): replica.replicaUp(peer, at: Now.current(), effects: &effects)
+        case .replicaDown(let peer): replica.replicaDown(peer, at: Now.current(), effects: &effects)
+        case .received(let message, let peer):
+            work { replica.received(message, from: peer, at: $0, effects: &effects) }
+        case .hear(let channel, let text): replica.hear(ByteString(text), on: ByteString(channel))
+        case .watch(let isWatched): self.isWatched = isWatched
+        case .role: reporter.add(.role(replica.role))
+        case .leave: replica.leave(at: Now.current(), effects: &effects)
+        case .close: if isReady { replica.close(at: Now.current(), effects: &effects) } else { end() }
+        }
     }
 
-    func hear(_ messages: [ChannelOutbox.Message]) {
-        for (channel, text) in messages { replica.hear(ByteString(text), on: ByteString(channel)) }
-    }
-
-    // MARK: The end
-
-    func leave() {
-        replica.leave(at: Now.current(), effects: &effects)
-        carryOut()
-    }
-
-    /// - Parameter done: called on this thread when everything is on disk.
-    func close(_ done: @escaping () -> Void) {
-        whenClosed = done
-        guard isReady else { return done() }
-        replica.close(at: Now.current(), effects: &effects)
-        carryOut()
+    private func fail(_ why: String) {
+        reporter.send(.failed(why))
+        end()
     }
 
     private func carryOut() {
@@ -191,52 +185,47 @@ final class StateKeeper<Replica: SharedState & ~Copyable>: StateKeeping, @unchec
         for effect in batch {
             switch effect {
             case .perform(let job): perform(job)
-            case .send(let message, let peer): report(.send(message, to: peer))
-            case .published(let text, let channel): outbox?.put(channel, text)
+            case .send(let message, let peer): reporter.add(.send(message, to: peer))
+            case .published(let text, let channel):
+                if isWatched { reporter.add(.published(channel: channel.bytes, text: text.bytes)) }
             case .ready:
                 isReady = true
-                report(.opened)
+                reporter.add(.opened)
                 loop.resumeReading()
-                logger.info("state ready: \(replica.summary)")
-            case .leads(let leads): report(.leads(leads))
-            case .failed(let why): report(.failed(why))
-            case .log(let level, let text): logger.log(level: Logger.Level(level), "state: \(text)")
-            case .told(let text):
-                logger.notice("\(text)")
-                report(.told(text))
-            case .troubled(let trouble): report(.troubled(trouble))
-            case .closed: whenClosed?()
+                reporter.add(.log(.info, "state ready: \(replica.summary)"))
+            case .leads(let leads): reporter.add(.leads(leads))
+            case .failed(let why): fail(why)
+            case .log(let level, let text): reporter.add(.log(level, "state: \(text)"))
+            case .told(let text): reporter.add(.told(text))
+            case .troubled(let trouble): reporter.add(.troubled(trouble))
+            // Behind the answers of this turn.
+            case .closed: loop.post(end)
             }
         }
     }
 }
 
-extension StateService.Settings {
+extension StateSettings {
     /// On the state's thread.
-    func keeper(
-        on loop: StateLoop, logger: Logger, report: @escaping @Sendable (StateService.Event) -> Void
-    ) -> any StateKeeping {
+    func keeper(_ around: StateSurroundings) -> any StateKeeping {
         var random = SystemRandomNumberGenerator()
         let now = Now.current()
-        if let founding {
-            let replica = StrongReplica(strong(founding, seed: random.next()), at: now)
-            return StateKeeper(self, replica, loop: loop, logger: logger, report: report)
+        if isStrong {
+            return StateKeeper(self, StrongReplica(strong(seed: random.next()), at: now), in: around)
         }
-        let replica = StateReplica(eventual(seed: random.next()), at: now)
-        return StateKeeper(self, replica, loop: loop, logger: logger, report: report)
+        return StateKeeper(self, StateReplica(eventual(seed: random.next()), at: now), in: around)
     }
 
-    private func strong(_ founding: GroupFile.Beginning, seed: UInt64) -> StrongReplica.Settings {
+    private func strong(seed: UInt64) -> StrongReplica.Settings {
         var server = StateConfiguration()
         server.memoryMaximum = Int(clamping: configuration.memory)
-        let founds: UInt64? = if case .founds(let group) = founding { group } else { nil }
         var settings = StrongReplica.Settings(
-            name: slot.name, files: group, founds: founds, server: server,
+            name: replica, files: group, founds: founds, server: server,
             voters: Int(configuration.replicas), seed: seed)
         settings.isGuest = isGuest
         settings.core.isWitness = isWitness
         settings.otherFiles = otherGroup
-        (settings.workload, settings.folder) = (workload, slot.folder.path)
+        (settings.workload, settings.folder) = (workload, path)
         return settings
     }
 
@@ -257,7 +246,7 @@ extension StateService.Settings {
             case .none: .none
             }
         var settings = StateReplica.Settings(
-            name: slot.name, group: group, fsync: fsync, server: server, seed: seed)
+            name: replica, group: group, fsync: fsync, server: server, seed: seed)
         settings.otherFiles = otherGroup
         return settings
     }

@@ -2,11 +2,9 @@
 //
 // Theory of operation
 //
-//   A command may take milliseconds (KEYS, SORT, a script), and the event loop carries everybody's flows.
-//   So state has a thread: it owns the keyspace, the replicated store and the log, alone and without a
-//   lock, and nothing of it is touched from outside. What comes from the event loop (connections, messages
-//   of replicas, the disk's outcomes) comes as closures through an inbox; a byte in a pipe wakes the
-//   thread where it sleeps.
+//   One thread owns the keyspace, the replicated store and the log, alone and without a lock. It reads the sidecar's
+//   channel itself. The disk's outcomes come as closures through an inbox; a byte in a pipe wakes the thread where it
+//   sleeps.
 //
 //   One turn: wait; take what has come; read each readable connection once; let the owner end its turn,
 //   which is where replies are released; write. While every reply waits for the disk the thread waits for it
@@ -26,6 +24,8 @@ import Transport
 
 /// Who serves the connections. All calls come on the loop's thread.
 protocol StateLoopOwner: AnyObject {
+    /// The sidecar's channel has something to read.
+    func readSidecar()
     /// Nil refuses the connection.
     func accepted(from address: String, to local: String) -> ClientID?
     func received(_ bytes: UnsafeRawBufferPointer, from client: ClientID)
@@ -106,9 +106,13 @@ final class StateLoop: @unchecked Sendable {
 
     /// The address that clients have dialled.
     private let local: String
+    private let sidecar: Int32
+    /// Higher descriptors are left to the state's files.
+    private let clientDescriptors: Int
 
-    init(local: String) throws(SystemError) {
-        self.local = local
+    /// - Parameter descriptors: how many the process may have.
+    init(local: String, sidecar: Int32, descriptors: Int) throws(SystemError) {
+        (self.local, self.sidecar, clientDescriptors) = (local, sidecar, descriptors - 64)
         var ends: [Int32] = [-1, -1]
         epoll = mesh_epoll_create()
         guard epoll >= 0 else { throw SystemError("epoll_create1") }
@@ -118,7 +122,7 @@ final class StateLoop: @unchecked Sendable {
             throw failure
         }
         pipe = (ends[0], ends[1])
-        _ = mesh_epoll_want(epoll, pipe.0, UInt32(MESH_READY_IN), 0)
+        for other in [pipe.0, sidecar] { _ = mesh_epoll_want(epoll, other, UInt32(MESH_READY_IN), 0) }
     }
 
     /// - Parameter makeOwner: called on the new thread.
@@ -153,7 +157,7 @@ final class StateLoop: @unchecked Sendable {
 
     /// Serves a connected, non-blocking socket, which belongs to the loop from here on.
     func adopt(_ socket: Int32, from address: String) {
-        guard let client = owner?.accepted(from: address, to: local) else {
+        guard socket < clientDescriptors, let client = owner?.accepted(from: address, to: local) else {
             _ = "-ERR max number of clients reached\r\n".withCString {
                 send(socket, $0, strlen($0), Int32(MSG_NOSIGNAL))
             }
@@ -206,7 +210,10 @@ final class StateLoop: @unchecked Sendable {
             }
             let count = mesh_epoll_ready(epoll, &ready, 128, patience)
             takeInbox()
-            for readiness in ready.prefix(Int(max(0, count))) { handle(readiness) }
+            let found = ready.prefix(Int(max(0, count)))
+            // Replicas first, however many clients are ready.
+            if count == 128 || found.contains(where: { $0.descriptor == sidecar }) { owner?.readSidecar() }
+            for readiness in found { handle(readiness) }
             owner?.turnEnded()
             flush()
             while owner?.finishTurn() == true {
@@ -255,8 +262,8 @@ final class StateLoop: @unchecked Sendable {
     }
 
     private func awaitPost(_ patience: Int32) {
-        var waking = pollfd(fd: pipe.0, events: Int16(POLLIN), revents: 0)
-        poll(&waking, 1, StateLoop.atMost(StateLoop.readingLaterMaximum, patience))
+        var waking = [pipe.0, sidecar].map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) }
+        poll(&waking, 2, StateLoop.atMost(StateLoop.readingLaterMaximum, patience))
     }
 
     private func handle(_ readiness: mesh_readiness) {

@@ -30,7 +30,7 @@ final class StatePulse: @unchecked Sendable {
     /// The turn is over, and the thread waits for others to say something.
     func ends() { lock.withLock { (busySince, isAtDisk) = (nil, false) } }
 
-    // MARK: On the event loop
+    // MARK: On the process's first thread
 
     /// What is to be said now, in the place of a thread that can't.
     func due(at now: MonotonicTime) -> [(to: InstanceID, message: [UInt8])] {

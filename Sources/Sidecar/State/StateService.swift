@@ -1,168 +1,281 @@
-// The workload's state, as the event loop sees it: connections and messages in, messages and news out.
+// The workload's state, as the sidecar sees it: a process that the launcher starts, and the channel to it.
+//
+// Theory of operation
+//
+//   ask the launcher ──▶ began ──▶ settings, listener ──▶ opened ──▶ the channel ends ──▶ pause ──▶ ask again …
+//
+//   The sidecar keeps the folder's lock and the listener through all processes. So the next one is the same replica, and
+//   clients that connect in between wait for it. It is started only after the channel's end, when the last one can write
+//   no more.
+//
+//   A launcher of release 0.1.0 knows no such process, and closes the channel without a receipt. Under it the same code
+//   runs on threads of the sidecar, until the program is started anew.
 
+import CLinuxShims
 import Glibc
-import Logging
 import NIOCore
 import Primitives
-import ReplicatedState
 import SidecarProtocol
 import StateFiles
 import Transport
 
-/// Starts the state's threads and passes between them and the event loop. All calls come on the event loop.
-final class StateService {
-    /// What the state's thread says; called on the event loop.
-    enum Event: Sendable {
-        case send([UInt8], to: InstanceID)
-        /// Everything that was on disk has been read.
-        case opened
-        /// The other replicas depend on this one, or don't any more.
-        case leads(Bool)
-        /// For the person at the terminal.
-        case told(String)
-        /// What keeps a strong state from answering, or may soon; nil: nothing any more.
-        case troubled(GroupTrouble?)
-        /// The state can't be served any more, or never could.
-        case failed(String)
+/// All calls come on the event loop.
+final class StateService: SocketUser, TurnUser {
+    enum Event {
+        case report(StateProcessReport)
+        /// Whether the state takes messages of other replicas.
+        case listens(Bool)
+        /// The process is gone, and the next one follows. The reason is nil where it gave none.
+        case ended(String?)
+        /// This sidecar can't have a state any more, and another may.
+        case lost(String)
     }
 
-    struct Settings: Sendable {
-        /// `namespace/name`.
-        var workload: String
-        var slot: StateSlot
-        var group: StateGroup
-        /// What the files of the workload's other kind of state bear.
-        var otherGroup: StateGroup?
-        var configuration: WorkloadConfiguration.State
-        /// How a strong state's group begins; nil: the state is an eventual one.
-        var founding: GroupFile.Beginning?
-        /// It runs beside others.
-        var isGuest = false
-        /// It votes in a strong state, and has none of it.
-        var isWitness = false
-        /// What others hear while the state's thread is busy.
-        var pulse: StatePulse?
-        /// Where clients' messages go that other workloads may hear.
-        var outbox: ChannelOutbox?
-    }
+    /// Of the process that runs now, once it has begun.
+    private(set) var processID: pid_t?
+    private(set) var restarts = 0
+    private(set) var confinementFailures = 0
+    private(set) var settings: StateSettings?
 
-    private let loop: StateLoop
-    private let eventLoop: any EventLoop
+    private let folder: StateFolder
+    private let sockets: SocketEvents
+    private let tellLauncher: (SidecarMessage, [Int32]) -> Void
     private let handler: (Event) -> Void
-    private let pulse: StatePulse?
-    /// Other replicas that there is a way to.
-    private var replicas: Set<InstanceID> = []
-    private var isPulseAwaited = false
-    /// Owned by the state's thread, and touched there only.
-    private let keeper = KeeperBox()
+    /// Nil between two processes.
+    private var channel: StateChannel?
+    private var listener: Int32?
+    /// Connections that came between two processes.
+    private var waiting: [(socket: Int32, address: String)] = []
+    private var questions = CircularBuffer<(String?) -> Void>()
+    private var isWatched = false
+    private var isListening = false
+    private var isFlushScheduled = false
+    private var wantsRoom = false
+    private var isInSidecar = false
+    /// Why the process ends. Nothing that it says after this is heard.
+    private var failure: String?
+    private var startedAt = NIODeadline.now()
+    private var pause = StateService.pauseMinimum
 
-    private final class KeeperBox: @unchecked Sendable { var keeper: (any StateKeeping)? }
+    private static let pauseMinimum = TimeAmount.milliseconds(10)
+    private static let pauseMaximum = TimeAmount.seconds(2)
+    /// A process that has run so long wasn't failing at its start.
+    private static let settled = TimeAmount.seconds(5)
 
     init(
-        _ settings: Settings, address: Endpoint, logger: Logger, eventLoop: any EventLoop,
+        folder: StateFolder, sockets: SocketEvents, tellLauncher: @escaping (SidecarMessage, [Int32]) -> Void,
         handler: @escaping (Event) -> Void
-    ) throws(SystemError) {
-        loop = try StateLoop(local: address.description)
-        (self.eventLoop, self.handler) = (eventLoop, handler)
-        pulse = settings.founding == nil ? nil : StatePulse()
-        var settings = settings
-        settings.pulse = pulse
-        let given = settings
-        let handler = NIOLoopBound(handler, eventLoop: eventLoop)
-        let box = keeper
-        try loop.start { loop in
-            let keeper = given.keeper(on: loop, logger: logger) { event in
-                eventLoop.execute { handler.value(event) }
+    ) {
+        (self.folder, self.sockets, self.tellLauncher, self.handler) = (
+            folder, sockets, tellLauncher, handler
+        )
+    }
+
+    // MARK: The process
+
+    /// The process loads itself while the sidecar fetches its certificate.
+    func start() {
+        var ends: [Int32] = [-1, -1]
+        guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0 else {
+            return ended("\(SystemError("socketpair"))")
+        }
+        let channel = StateChannel(descriptor: ends[0])
+        let theirs = StateChannel(descriptor: ends[1])
+        guard sockets.watchAll(SocketEvents.input, of: ends[0], for: self) else {
+            return ended("\(SystemError("epoll_ctl"))")
+        }
+        (self.channel, startedAt) = (channel, .now())
+        if isInSidecar {
+            startThreads(StateReporter(theirs))
+        } else {
+            tellLauncher(.startState, [theirs.descriptor, STDERR_FILENO] + folder.descriptors)
+            withExtendedLifetime(theirs) {}
+        }
+        introduce()
+    }
+
+    private func startThreads(_ reporter: StateReporter) {
+        let folder = folder.descriptors
+        let text =
+            "the state runs inside the sidecar until its program is started anew: mesh-launch is too old"
+        handler(.report(.log(.warning, text)))
+        let descriptors = Sidecar.raiseDescriptorLimit()
+        do throws(SystemError) {
+            try startThread(named: "mesh-state-pulse") {
+                StateProcess.serve(reporter, folder: folder, descriptors: descriptors, failures: []) {
+                    shutdown(reporter.channel.descriptor, Int32(SHUT_WR))
+                }
             }
-            box.keeper = keeper
-            keeper.start()
-            return keeper
+        } catch { handler(.lost("\(error)")) }
+    }
+
+    /// The state opens its files once it has these.
+    func begin(_ settings: StateSettings) {
+        self.settings = settings
+        introduce()
+    }
+
+    private func introduce() {
+        guard let settings, channel != nil else { return }
+        send(.begin(settings))
+        send(.watch(isWatched))
+        if let listener { listen(listener) }
+        for (socket, address) in waiting { send(.adopt(from: address), descriptor: socket) }
+        waiting = []
+    }
+
+    func ready(_ events: UInt32) {
+        guard let channel else { return }
+        if events & SocketEvents.output != 0 { flush() }
+        guard channel.fill() != .end else { return channelEnded() }
+        do throws(StateChannel.Malformed) {
+            while let frame = try channel.next() { if failure == nil { try take(StateProcessReport(frame)) } }
+        } catch {
+            failure = failure ?? "its process has sent a message that this sidecar can't read"
+            tellLauncher(.endState, [])
+            // The launcher kills it before it starts the next one.
+            channelEnded()
         }
     }
 
-    private func post(_ work: @escaping @Sendable (any StateKeeping) -> Void) {
-        loop.post { [keeper] in if let keeper = keeper.keeper { work(keeper) } }
+    private func take(_ report: StateProcessReport) throws(StateChannel.Malformed) {
+        switch report {
+        case .began(let version, let process, let failures):
+            guard processID == nil else { throw StateChannel.Malformed() }
+            guard version == StateProcessReport.version else {
+                return handler(.lost("the installed mesh-sidecar is of another release than this one"))
+            }
+            (processID, confinementFailures) = (
+                pid_t(clamping: process), isInSidecar ? 1 : Int(min(failures, 64))
+            )
+            flush()
+        case .failed(let why): failure = why
+        case .role(let role): questions.popFirst()?(role)
+        case .startScripts:
+            guard let socket = channel?.takeDescriptor() else { throw StateChannel.Malformed() }
+            tellLauncher(.startScripts, [socket, STDERR_FILENO])
+            Glibc.close(socket)
+        case .endScripts: tellLauncher(.endScripts, [])
+        default: handler(.report(report))
+        }
     }
 
-    // MARK: Connections
+    private func channelEnded() {
+        guard let channel else { return }
+        sockets.unwatch(channel.descriptor)
+        let why = failure
+        (self.channel, processID, failure, wantsRoom) = (nil, nil, nil, false)
+        listens(false)
+        while let answer = questions.popFirst() { answer("waiting") }
+        guard !isInSidecar else { return handler(.lost(why ?? "its threads have ended")) }
+        // A launcher that has started one before can start the next.
+        guard channel.hasReceived || restarts > 0 else {
+            isInSidecar = true
+            return start()
+        }
+        ended(why)
+    }
 
-    /// A listening, non-blocking socket, which is given away.
-    func listen(_ socket: Int32) { loop.post { [loop] in loop.listen(socket) } }
+    private func ended(_ why: String?) {
+        if .now() - startedAt >= StateService.settled { pause = StateService.pauseMinimum }
+        sockets.later(pause) { [self] in start() }
+        (pause, startedAt) = (min(pause * 2, StateService.pauseMaximum), .now())
+        restarts += 1
+        handler(.ended(why))
+    }
 
-    /// A connection that was accepted elsewhere; given away too.
+    // MARK: Sending
+
+    /// A request is dropped while there is no process.
+    func send(_ request: StateRequest, descriptor: Int32 = -1) {
+        guard let channel, settings != nil else { return }
+        channel.add(request.frame, descriptor: descriptor)
+        guard !isFlushScheduled else { return }
+        isFlushScheduled = true
+        sockets.atTurnsEnd(self)
+    }
+
+    func endTurn() {
+        isFlushScheduled = false
+        flush()
+    }
+
+    /// A state that leaves too much unread loses its replicas' sessions, until it has caught up.
+    private func flush() {
+        guard let channel else { return }
+        let isDone = channel.flush()
+        if wantsRoom == isDone {
+            wantsRoom = !isDone
+            sockets.change(channel.descriptor, to: SocketEvents.input | (isDone ? 0 : SocketEvents.output))
+        }
+        if isDone, processID != nil, settings != nil { listens(true) }
+        if channel.unsentBytes > Limits.stateBacklogMaximum { listens(false) }
+    }
+
+    private func listens(_ isListening: Bool) {
+        guard isListening != self.isListening else { return }
+        self.isListening = isListening
+        handler(.listens(isListening))
+    }
+
+    // MARK: Clients
+
+    /// - Parameter socket: listening and non-blocking. It stays the caller's, and open.
+    func listen(_ socket: Int32) {
+        listener = socket
+        guard channel != nil, settings != nil else { return }
+        let copy = fcntl(socket, F_DUPFD_CLOEXEC, 0)
+        guard copy >= 0 else { return handler(.lost("\(SystemError("its listener"))")) }
+        send(.listen, descriptor: copy)
+    }
+
+    /// - Parameter socket: a connection that was accepted elsewhere. It is given away.
     func adopt(_ socket: Int32, from address: String) {
-        loop.post { [loop] in loop.adopt(socket, from: address) }
-    }
-
-    // MARK: Replicas
-
-    func replicaUp(_ replica: InstanceID) {
-        replicas.insert(replica)
-        awaitPulse()
-        post { $0.replicaUp(replica) }
-    }
-
-    func replicaDown(_ replica: InstanceID) {
-        replicas.remove(replica)
-        post { $0.replicaDown(replica) }
-    }
-
-    /// Looks after the state's thread, as long as there is somebody who could miss it.
-    private func awaitPulse() {
-        guard let pulse, !isPulseAwaited, !replicas.isEmpty else { return }
-        isPulseAwaited = true
-        eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(200)) { [self] in
-            isPulseAwaited = false
-            for (replica, message) in pulse.due(at: Now.current().monotonic) {
-                handler(.send(message, to: replica))
-            }
-            awaitPulse()
+        if waiting.count + (channel?.leaving.count ?? 0) >= Limits.stateChannelDescriptorsMaximum / 2 {
+            Glibc.close(socket)
+        } else if channel == nil || settings == nil {
+            waiting.append((socket, address))
+        } else {
+            send(.adopt(from: address), descriptor: socket)
         }
     }
 
-    func received(_ message: [UInt8], from replica: InstanceID) {
-        post { $0.received(message, from: replica) }
+    /// Without subscribers in other workloads the state doesn't report what is published.
+    func watch(_ isWatched: Bool) {
+        self.isWatched = isWatched
+        send(.watch(isWatched))
     }
 
-    /// Hands the clients what other workloads have published, and calls `done` on the state's thread.
-    func publish(_ messages: [ChannelOutbox.Message], done: @escaping @Sendable () -> Void) {
-        post { keeper in
-            keeper.hear(messages)
-            done()
-        }
-    }
-
-    /// Calls `answer` on the event loop with `SharedState.role`.
+    /// Calls `answer` with `SharedState.role`, once the state has handled all that was sent before.
     func role(_ answer: @escaping (String?) -> Void) {
-        let answer = NIOLoopBound(answer, eventLoop: eventLoop)
-        post { [eventLoop] keeper in
-            let role = keeper.role
-            eventLoop.execute { answer.value(role) }
-        }
+        guard channel != nil, settings != nil else { return answer("waiting") }
+        questions.append(answer)
+        send(.role)
     }
 
     // MARK: The end
 
-    /// The process is to end soon.
-    func leave() { post { $0.leave() } }
-
-    /// Writes what isn't on disk yet, and ends. False when the time has passed first.
+    /// Waits until the state has written everything and has ended. False: the time has passed first.
     func close(atMost span: MonotonicTime.Span) -> Bool {
-        let done = ThreadLock()
-        let flag = Flag()
-        post { keeper in
-            keeper.close {
-                done.lock()
-                flag.isSet = true
-                done.notify()
-                done.unlock()
+        guard let channel, settings != nil, processID != nil else { return true }
+        channel.add(StateRequest.close.frame)
+        let deadline = Now.current().monotonic + span
+        while true {
+            let now = Now.current().monotonic
+            guard now < deadline else { return false }
+            let events = POLLIN | (channel.flush() ? 0 : POLLOUT)
+            _ = channel.wait(for: events, milliseconds: Int32(clamping: (deadline - now).milliseconds) + 1)
+            guard channel.fill() != .end else { return true }
+            while let frame = try? channel.next() {
+                if case .log(let level, let text)? = try? StateProcessReport(frame) {
+                    handler(.report(.log(level, text)))
+                }
             }
         }
-        done.lock()
-        defer { done.unlock() }
-        while !flag.isSet { guard done.wait(atMost: span) else { return false } }
-        return true
     }
+}
 
-    private final class Flag: @unchecked Sendable { var isSet = false }
+extension Limits {
+    /// Bytes that may wait in the sidecar for the state's process.
+    static let stateBacklogMaximum = 128 << 20
 }

@@ -71,6 +71,11 @@ package enum SidecarMessage: Hashable, Sendable {
     case startScripts
     /// End the process that runs scripts, whatever it is doing.
     case endScripts
+    /// Start the state's process, in place of one that runs. Descriptors beside it: its end of its channel, its log,
+    /// the replica's folder, and the folder's lock.
+    case startState
+    /// End the state's process, whatever it is doing.
+    case endState
     /// The workload was refused something that a line of its configuration would allow: for the person at
     /// the terminal, where there is one.
     case refused(String)
@@ -165,6 +170,16 @@ package enum StackLaunch {
 package enum ScriptLaunch {
     package static let verb = "scripts"
     package static let channelDescriptor: Int32 = 3
+}
+
+/// How the state's process is started: `mesh-sidecar state`.
+package enum StateLaunch {
+    package static let verb = "state"
+    package static let channelDescriptor: Int32 = 3
+    package static let folderDescriptor: Int32 = 4
+    package static let lockDescriptor: Int32 = 5
+    /// An empty frame that the launcher writes to the channel. An earlier launcher closes the channel without it.
+    package static let receipt: [UInt8] = [0, 0, 0, 0]
 }
 
 // MARK: - Encoding: an array of kind and fields
@@ -286,6 +301,8 @@ extension SidecarMessage {
             case .keepPorts(let lines): [.unsigned(72)] + lines.map(\.item)
             case .clientRefused: [.unsigned(73)]
             case .handsOver: [.unsigned(130)]
+            case .startState: [.unsigned(140)]
+            case .endState: [.unsigned(141)]
             case .unknown: [.unsigned(0)]
             }
         return CBOR.array(parts).encoded()
@@ -318,6 +335,8 @@ extension SidecarMessage {
             self = .keepPorts(try parts.dropFirst().map { (item) throws(CBORError) in try Publication(item) })
         case 73: self = .clientRefused
         case 130: self = .handsOver
+        case 140: self = .startState
+        case 141: self = .endState
         default: self = .unknown
         }
     }

@@ -76,6 +76,8 @@ extension SidecarCore {
         case probed(ServicePort, isUp: Bool)
         /// The workload's state is there, and hears what is said of other replicas. Before that nothing is.
         case stateBegan
+        /// The state hears nothing any more, until the next `stateBegan`.
+        case stateEnded
         /// A message of the state's gossip for another replica.
         case replicate([UInt8], to: InstanceID)
         /// Where the workload listens.

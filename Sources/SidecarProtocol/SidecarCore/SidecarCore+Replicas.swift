@@ -196,6 +196,12 @@ extension SidecarCore {
         tellReplicas()
     }
 
+    /// Other replicas learn of it by the end of their sessions, and greet the next state on new ones.
+    mutating func stateEnded() {
+        hasStateBegun = false
+        for id in links.keys.sorted() where replica(at: id) != nil { close(id, .sessionLost) }
+    }
+
     private mutating func tellReplicas() {
         var open: [InstanceID: LinkID] = [:]
         for id in links.keys.sorted() where links[id]?.replicaPermit != nil {

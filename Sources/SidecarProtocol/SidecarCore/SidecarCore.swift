@@ -253,6 +253,7 @@ package struct SidecarCore {
             egressEnded(source, destination, flowProtocol, sent: sent, received: received, why)
         case .probed(let port, let isUp): probed(port, isUp)
         case .stateBegan: stateBegan()
+        case .stateEnded: stateEnded()
         case .replicate(let message, let replica): replicate(message, to: replica)
         case .cameToDoor(let reports): cameToDoor(reports)
         case .clientCame(let flow, let client, let line): clientCame(flow, client, by: line)

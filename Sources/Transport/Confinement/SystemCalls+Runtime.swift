@@ -4,7 +4,17 @@ import CLinuxShims
 import Glibc
 
 extension SystemCalls {
-    package static let runtime = memory + threads + signals + time + itself
+    package static let runtime = bareRuntime + keysAndLibraries
+    /// For a process that has no keys and loads no code.
+    package static let bareRuntime = memory + threads + signals + time + itself
+
+    private static let keysAndLibraries: [SystemCall] = [
+        SystemCall(
+            "mmap", SYS_mmap, .lacks(2, PROT_WRITE), .lacks(3, MAP_ANONYMOUS), only: "a file, not writable",
+            because: "libcrypto, and modules of the host's resolver, are loaded when they are first needed"),
+        SystemCall("mlock", SYS_mlock, because: "keys that are never swapped out"),
+        SystemCall("munlock", SYS_munlock, because: "keys that are never swapped out"),
+    ]
 
     private static let memory: [SystemCall] = [
         SystemCall("brk", SYS_brk, because: "malloc's heap"),
@@ -12,16 +22,11 @@ extension SystemCalls {
             "mmap", SYS_mmap, .lacks(2, PROT_EXEC), only: "not executable",
             because: "malloc, stacks of threads"),
         SystemCall(
-            "mmap", SYS_mmap, .lacks(2, PROT_WRITE), .lacks(3, MAP_ANONYMOUS), only: "a file, not writable",
-            because: "libcrypto, and modules of the host's resolver, are loaded when they are first needed"),
-        SystemCall(
             "mprotect", SYS_mprotect, .lacks(2, PROT_EXEC), only: "not executable",
             because: "malloc, guard pages, relocations of a loaded library"),
         SystemCall("munmap", SYS_munmap, because: "malloc, stacks of threads"),
         SystemCall("mremap", SYS_mremap, because: "realloc"),
         SystemCall("madvise", SYS_madvise, because: "malloc, stacks of ended threads, memory without dumps"),
-        SystemCall("mlock", SYS_mlock, because: "keys that are never swapped out"),
-        SystemCall("munlock", SYS_munlock, because: "keys that are never swapped out"),
         SystemCall("getrandom", SYS_getrandom, because: "keys, hash seeds"),
     ]
 

@@ -35,7 +35,12 @@ struct FakeClock {
 
     /// - Parameter offset: such as `-1d`, to the true time. Never half written.
     func set(_ offset: String) throws {
-        let new = try mesh.write(offset + "\n", to: file + ".new")
-        try #require(rename(new, file) == 0)
+        // A state's process has its folder as its root, and looks for the file there.
+        let data = FileManager.default.enumerator(atPath: mesh.state + "/data")?.allObjects as? [String] ?? []
+        let slots = data.filter { $0.split(separator: "/").count == 3 && $0.contains("/slot-") }
+        for root in slots.map({ "\(mesh.state)/data/\($0)" }) + [""] {
+            let new = try mesh.write(offset + "\n", to: root + file + ".new")
+            try #require(rename(new, root + file) == 0)
+        }
     }
 }

@@ -4,6 +4,7 @@
 // (state.tar.xz), a program that prints what is in the state (read.sh), and what it has to print (expected.tsv).
 
 import Foundation
+import Glibc
 import Testing
 
 @Suite(.timeLimit(.minutes(10)))
@@ -49,6 +50,39 @@ struct ReleasedTests {
             #expect(policy.output.hasPrefix("# epoch 1"), "\(policy)")
             let records = try await mesh.host("mesh", "records", "verify")
             #expect(records.isSuccess && records.output.contains("default/web"), "\(records)")
+        }
+    }
+
+    @Test(
+        "a launcher of the release can't start a state's process, so this build's sidecar keeps the state itself",
+        .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"))
+    func stateInSidecar() async throws {
+        try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
+            try Skip.unlessInstalled("redis-cli")
+            let old = mesh.folder + "/released"
+            try unpack("bin.tar.xz", in: mesh, at: old)
+            let script = """
+                redis-cli -h state.mesh set key kept
+                until [ -e replaced ]; do sleep 0.1; done
+                redis-cli -h state.mesh eval "return redis.call('get', 'key')" 0
+                """
+            let config = try mesh.write(
+                "mesh: 1\nworkload: app\nconsistency: eventual\nfsync: always\n", to: "app.yaml")
+            let app = try mesh.start(
+                ["\(old)/mesh-launch", "--config", config, "--", "sh", "-c", script], as: "app")
+            try await app.says("OK")
+            let linked = try await mesh.host("ln", "-sf", mesh.bin + "/mesh-sidecar", old)
+            try #require(linked.isSuccess, "\(linked)")
+            kill(pid_t(try #require(try await app.status()["sidecar_pid"].number)), SIGKILL)
+            try await eventually("a state in the next sidecar") {
+                let status = try await app.status()
+                return status["state_pid"].number != nil
+                    && status["state_pid"].number == status["sidecar_pid"].number
+            }
+            #expect(mesh.sidecarLogs.contains("the state runs inside the sidecar"))
+            try mesh.write("", to: "replaced")
+            let outcome = try await app.outcome()
+            #expect(outcome.line == "OK\nkept", "\(outcome)")
         }
     }
 

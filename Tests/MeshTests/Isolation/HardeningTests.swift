@@ -44,12 +44,12 @@ struct HardeningTests {
         }
     }
 
-    private static func threads(of process: Int) -> [String] {
+    static func threads(of process: Int) -> [String] {
         let names = (try? FileManager.default.contentsOfDirectory(atPath: "/proc/\(process)/task")) ?? []
         return names.map { ProcessFile.read("/proc/\(process)/task/\($0)/status") }
     }
 
-    private static func isClosedIn(_ status: String, keeping rights: UInt64) -> Bool {
+    static func isClosedIn(_ status: String, keeping rights: UInt64) -> Bool {
         func field(_ name: String) -> Substring? {
             status.split(separator: "\n").first { $0.hasPrefix(name + ":") }?.split(separator: "\t").last
         }
@@ -109,7 +109,7 @@ extension Processes {
 }
 
 /// The memory of another process, through /proc, as root may read it.
-private struct ProcessMemory {
+struct ProcessMemory {
     struct Place {
         let address: UInt
         let isLocked: Bool

@@ -1,0 +1,30 @@
+// The processes that the launcher has started for its sidecar. They end with that sidecar.
+
+import Glibc
+
+struct SidecarChildren {
+    enum Kind { case stack, scripts, state }
+
+    /// Those that haven't been reaped.
+    private var processes: [(id: pid_t, kind: Kind)] = []
+
+    /// Starts one in place of those of its kind. Where that fails its channel ends, and the sidecar asks again.
+    mutating func start(_ kind: Kind, _ seed: SidecarChildSeed, in userNamespace: Int32) {
+        end(kind)
+        if let process = try? seed.start(in: userNamespace) { processes.append((process, kind)) }
+    }
+
+    /// - Parameter kind: nil for all.
+    func end(_ kind: Kind?) {
+        for process in processes where kind ?? process.kind == process.kind { kill(process.id, SIGKILL) }
+    }
+
+    func has(_ kind: Kind) -> Bool { processes.contains { $0.kind == kind } }
+
+    /// - Returns: false where the process is none of these.
+    mutating func reaped(_ process: pid_t) -> Bool {
+        guard let index = processes.firstIndex(where: { $0.id == process }) else { return false }
+        processes.remove(at: index)
+        return true
+    }
+}

@@ -1,0 +1,116 @@
+// The process `mesh-sidecar state`: it parses a program's requests and keeps its state, and has no private key.
+//
+// Theory of operation
+//
+//   program ── RESP ──▶ mesh-sidecar state ── replicas' messages ──▶ mesh-sidecar ── sessions ──▶ other replicas
+//                          │         └── mesh-sidecar scripts
+//                          └── the replica's folder, which is its whole file system
+//
+//   The launcher executes it anew, so none of the sidecar's memory is in it. It accepts clients from a socket that the
+//   sidecar has opened, and can open none itself. `StateLoop` does the work, on a thread of its own. The first thread
+//   stays free: it speaks for the replica during a long command, and ends the process as soon as the sidecar is gone.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SidecarProtocol
+import StateFiles
+import Transport
+
+enum StateProcess {
+    /// - Returns: the exit code.
+    static func run() -> Int32 {
+        // A sidecar that has lost its launcher ends its state in order.
+        mesh_set_parent_death_signal(0)
+        signal(SIGPIPE, SIG_IGN)
+        signal(SIGTERM, SIG_IGN)
+        mesh_tune_allocator()
+        let descriptors = Sidecar.raiseDescriptorLimit()
+        Sidecar.growDescriptorTable()
+        let reporter = StateReporter(StateChannel(descriptor: StateLaunch.channelDescriptor))
+        var step: UnsafePointer<CChar>?
+        let root = mesh_sandbox_in_folder(UInt32(descriptors), StateLaunch.folderDescriptor, &step)
+        guard root >= 0 else {
+            let failure = SystemError("can't \(step.map { String(cString: $0) } ?? "enter the sandbox")")
+            reporter.send(.failed("its process has no sandbox: \(failure)"))
+            return 125
+        }
+        let failures = Confinement.enterAsState()
+        serve(
+            reporter, folder: [root, StateLaunch.lockDescriptor], descriptors: descriptors, failures: failures
+        ) { _exit(0) }
+        _exit(0)
+    }
+
+    /// Returns when the sidecar has closed the channel.
+    ///
+    /// - Parameters:
+    ///   - folder: `StateFolder.descriptors`.
+    ///   - descriptors: how many the process may have.
+    ///   - failures: of the confinement.
+    ///   - end: ends the channel, once the state is closed or has failed.
+    static func serve(
+        _ reporter: StateReporter, folder: [Int32], descriptors: Int, failures: [SystemError],
+        end: @escaping @Sendable () -> Void
+    ) {
+        reporter.send(
+            .began(
+                version: StateProcessReport.version, process: UInt64(getpid()),
+                confinementFailures: UInt64(failures.count)))
+        for failure in failures {
+            reporter.send(.log(.error, "the state is less well confined than it should be: can't \(failure)"))
+        }
+        guard let settings = awaitSettings(on: reporter.channel) else { return end() }
+        let pulse = settings.isStrong ? StatePulse() : nil
+        do throws(SystemError) {
+            let loop = try StateLoop(
+                local: settings.address, sidecar: reporter.channel.descriptor, descriptors: descriptors)
+            try loop.start { loop in
+                let folder = StateFolder(path: settings.path, descriptors: folder)
+                let keeper = settings.keeper(
+                    StateSurroundings(loop: loop, folder: folder, reporter: reporter, pulse: pulse, end: end))
+                keeper.start()
+                return keeper
+            }
+        } catch {
+            reporter.send(.failed("\(error)"))
+            return end()
+        }
+        watch(reporter, pulse)
+    }
+
+    private static func awaitSettings(on channel: StateChannel) -> StateSettings? {
+        while channel.wait(for: POLLIN), channel.fill() != .end {
+            do throws(StateChannel.Malformed) {
+                guard let frame = try channel.next() else { continue }
+                if case .begin(let settings) = try StateRequest(frame) { return settings }
+            } catch {}
+            break
+        }
+        return nil
+    }
+
+    /// Repeats the replica's heartbeat while its thread is busy, and gives memory back after a burst of work.
+    private static func watch(_ reporter: StateReporter, _ pulse: StatePulse?) {
+        var look = (due: Now.current().monotonic + .seconds(1), used: clock(), wasBusy: true)
+        while !reporter.channel.wait(for: 0, milliseconds: pulse == nil ? 1000 : 200) {
+            let now = Now.current().monotonic
+            for (replica, message) in pulse?.due(at: now) ?? [] { reporter.send(.send(message, to: replica)) }
+            guard now >= look.due else { continue }
+            // More than a fiftieth of the last second.
+            let isBusy = clock() - look.used > 20_000
+            if look.wasBusy, !isBusy { mesh_release_start_memory() }
+            look = (now + .seconds(1), clock(), isBusy)
+        }
+    }
+}
+
+/// The parts that a replica's shell works with.
+struct StateSurroundings {
+    let loop: StateLoop
+    let folder: StateFolder
+    let reporter: StateReporter
+    /// Speaks for a strong replica while the state's thread is busy.
+    let pulse: StatePulse?
+    let end: @Sendable () -> Void
+}

@@ -1,0 +1,164 @@
+// The state's own process: what it has, and what follows when it or its sidecar is killed.
+
+import Foundation
+import Glibc
+import Testing
+
+@Suite("The state's process", .timeLimit(.minutes(10)))
+struct StateProcessTests {
+    private func process(_ name: String, of running: Running) async throws -> Int {
+        try await awaited("\(name) of \(running.name)") { try await running.status()[name].number }
+    }
+
+    private func names(in folder: String) throws -> [String] {
+        try FileManager.default.contentsOfDirectory(atPath: folder).sorted()
+    }
+
+    @Test(
+        "it has no private key, no right, and no folder but its own",
+        .enabled(if: geteuid() == 0, "reading another process's memory needs root"), arguments: Setting.pairs)
+    func confined(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            try Skip.unlessInstalled("redis-cli")
+            let replica = try ReplicaShell(mesh, isStrong: true)
+            let value = "a value that only the state has seen"
+            try await replica.comes("set key '\(value)'", to: "OK")
+            let state = try await process("state_pid", of: replica.running)
+            let sidecar = ProcessMemory(try await process("sidecar_pid", of: replica.running))
+            let secrets = sidecar.secrets()
+            try #require(secrets.count >= 2)
+            for secret in secrets { #expect(ProcessMemory(state).places(of: secret).isEmpty) }
+            #expect(!ProcessMemory(state).places(of: Array(value.utf8)).isEmpty)
+            #expect(sidecar.places(of: Array(value.utf8)).isEmpty, "requests don't pass the sidecar")
+
+            let threads = HardeningTests.threads(of: state)
+            #expect(threads.count == 3 && threads.allSatisfy { HardeningTests.isClosedIn($0, keeping: 0) })
+            #expect(
+                try names(in: "/proc/\(state)/root") == names(in: mesh.state + "/data/default/app/slot-0"))
+            #expect(ProcessFile.read("/proc/\(state)/mountinfo").split(separator: "\n").count == 1)
+            // From a folder that was opened outside, `..` would lead to the keys.
+            let above: [String] = try names(in: "/proc/\(state)/fd").map { "/proc/\(state)/fd/\($0)/.." }
+            let folders = above.filter { access($0, F_OK) == 0 }
+            #expect(try folders.map { try names(in: $0).contains("replica") } == [true])
+            try await replica.end()
+
+            let plain = try mesh.launch("plain", command: ["sleep", "600"])
+            try await plain.isReady()
+            let commands = Processes.children(of: Int(plain.process.pid)).map {
+                ProcessFile.read("/proc/\($0)/cmdline")
+            }
+            #expect(!commands.contains { $0.hasSuffix("\0state\0") }, "\(commands)")
+        }
+    }
+
+    @Test(
+        "one that is killed comes back with all that it has answered, and its sidecar says so",
+        arguments: zip(Setting.otherPairs, ["strong", "eventual\nfsync: always"]))
+    func killed(_ setting: Setting, _ consistency: String) async throws {
+        try await Mesh.with(setting) { mesh in
+            try Skip.unlessInstalled("redis-cli")
+            let config = try mesh.write(
+                "mesh: 1\nworkload: app\nconsistency: \(consistency)\n", to: "app.yaml")
+            let script = """
+                until [ -e enough ]; do redis-cli -h state.mesh -r 20 incr count; done
+                redis-cli -h state.mesh eval "return redis.call('incr', 'count')" 0
+                """
+            let app = try mesh.launch(options: ["--config", config], command: ["sh", "-c", script])
+            func answers() -> [Int] { app.output.split(separator: "\n").compactMap { Int($0) } }
+            let sidecar = try await process("sidecar_pid", of: app)
+            for victim in ["state_pid", "state_pid", "sidecar_pid", ""] {
+                let before = answers().count
+                try await eventually("more answers: \(app.error)") { answers().count > before + 50 }
+                guard !victim.isEmpty else { break }
+                let state = try await process("state_pid", of: app)
+                if victim == "sidecar_pid" {
+                    #expect(try await process(victim, of: app) == sidecar)
+                    #expect(try await app.status()["state_trouble"]["text"].text == nil)
+                    let metrics = AdminSocket.text("/metrics", of: try await app.instanceFolder()) ?? ""
+                    #expect(metrics.contains("mesh_state_restarts_total 2\n"))
+                    #expect(metrics.contains(/mesh_state_resident_memory_bytes [1-9]/))
+                    #expect(metrics.contains("\nmesh_state_cpu_seconds_total "))
+                    #expect(mesh.sidecarLogs.contains("the state's process has crashed or was killed"))
+                }
+                #expect(kill(pid_t(victim == "state_pid" ? state : sidecar), SIGKILL) == 0)
+                try await eventually("the next process") { try await process("state_pid", of: app) != state }
+                try await eventually("the last one's end") { !Processes.isAlive(state) }
+            }
+            try mesh.write("", to: "enough")
+            let outcome = try await app.outcome()
+            #expect(
+                outcome.isSuccess && Int(outcome.line.split(separator: "\n").last ?? "") != nil, "\(outcome)")
+            #expect(zip(answers(), answers().dropFirst()).allSatisfy { $0 < $1 }, "\(outcome)")
+            #expect(try names(in: mesh.state + "/data/default/app").filter { $0 != "group" } == ["slot-0"])
+        }
+    }
+
+    @Test(
+        "it frees its folder in the middle of a script once sidecar and launcher are gone",
+        arguments: Setting.one)
+    func orphan(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            try Skip.unlessInstalled("redis-cli")
+            let script = """
+                redis-cli -h state.mesh set key kept
+                redis-cli -h state.mesh eval "while true do redis.call('get', 'key') end" 0
+                """
+            let options = ["--consistency", "strong"]
+            let app = try mesh.launch("app", options: options, command: ["sh", "-c", script])
+            try await eventually("a script") {
+                Processes.children(of: Int(app.process.pid)).contains {
+                    ProcessFile.read("/proc/\($0)/cmdline").hasSuffix("\0scripts\0")
+                }
+            }
+            let (state, sidecar) = (
+                try await process("state_pid", of: app), try await process("sidecar_pid", of: app)
+            )
+            // The launcher gets no chance to end the state's process.
+            app.process.signal(SIGSTOP)
+            kill(pid_t(sidecar), SIGKILL)
+            try await eventually("the state's end") { !Processes.isAlive(state) }
+            try await app.end(SIGKILL)
+            let again = try await mesh.run(
+                "app", options: options, command: ["redis-cli", "-h", "state.mesh", "get", "key"])
+            #expect(again.line == "kept", "\(again)")
+        }
+    }
+
+    @Test(
+        "one that can't open its files again is named by `mesh status`, until it can", arguments: Setting.one)
+    func failing(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            try Skip.unlessInstalled("redis-cli")
+            let replica = try ReplicaShell(mesh, isStrong: true)
+            try await replica.comes("set key kept", to: "OK")
+            let folder = mesh.state + "/data/default/app/slot-0"
+            let files = try names(in: folder).map { folder + "/" + $0 }
+            for file in files { chmod(file, 0) }
+            kill(pid_t(try await process("state_pid", of: replica.running)), SIGKILL)
+            try await eventually("the reason") {
+                let status = try await mesh.host("mesh", "status")
+                return !status.isSuccess && status.output.contains("the state can't be kept: log-")
+            }
+            for file in files { chmod(file, 0o600) }
+            try await replica.comes("get key", to: "kept")
+            #expect(try await mesh.host("mesh", "status").isSuccess)
+            try await replica.end()
+        }
+    }
+
+    @Test("eventual replicas find each other again when one's process is killed", arguments: Setting.one)
+    func replicas(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            try Skip.unlessInstalled("redis-cli")
+            let (one, other) = (try ReplicaShell(mesh), try ReplicaShell(mesh))
+            #expect(try await one.ask("incr count") == "1")
+            try await other.comes("get count", to: "1")
+            kill(pid_t(try await process("state_pid", of: other.running)), SIGKILL)
+            #expect(try await one.ask("incr count") == "2")
+            try await other.comes("get count", to: "2")
+            #expect(try await other.ask("incr count") == "3")
+            try await one.comes("get count", to: "3")
+            for replica in [one, other] { try await replica.end() }
+        }
+    }
+}
