@@ -6,8 +6,13 @@ struct SourceTree: Sendable {
         /// From the root of the repository: `Sources/Sidecar/Admin/Admin.swift`.
         let path: String
         let text: String
+        let lines: [Substring]
 
-        var lines: [Substring] { text.split(separator: "\n", omittingEmptySubsequences: false) }
+        init(path: String, text: String) {
+            (self.path, self.text) = (path, text)
+            lines = text.components(separatedBy: "\n").map { $0[...] }
+        }
+
         /// Lines as an editor counts them: a final newline begins no line.
         var lineCount: Int { text.hasSuffix("\n") ? lines.count - 1 : lines.count }
         var isSwift: Bool { path.hasSuffix(".swift") }

@@ -1,3 +1,5 @@
+import Foundation
+
 /// Swift source with comments and the insides of string literals blanked, so that words and braces that
 /// are left are the program's own. Lines stay where they were.
 struct SwiftCode {
@@ -6,8 +8,7 @@ struct SwiftCode {
     init(_ source: String) {
         var scanner = Scanner(source)
         scanner.scanCode(until: nil)
-        lines = String(decoding: scanner.output, as: UTF8.self)
-            .split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+        lines = String(decoding: scanner.output, as: UTF8.self).components(separatedBy: "\n")
     }
 
     /// The modules that are imported, with their line (from 1). `import struct Foo.Bar` counts as `Foo`.
@@ -29,13 +30,14 @@ struct SwiftCode {
     /// Lines (from 1) that hold `word` as a whole word.
     func lines(holding word: String) -> [Int] {
         lines.indices.filter { index in
-            lines[index].ranges(of: word).contains { range in
-                let line = lines[index]
-                let before =
-                    range.lowerBound == line.startIndex ? nil : line[line.index(before: range.lowerBound)]
-                let after = range.upperBound == line.endIndex ? nil : line[range.upperBound]
-                return !SwiftCode.isWordPart(before) && !SwiftCode.isWordPart(after)
-            }
+            strstr(lines[index], word) != nil
+                && lines[index].ranges(of: word).contains { range in
+                    let line = lines[index]
+                    let before =
+                        range.lowerBound == line.startIndex ? nil : line[line.index(before: range.lowerBound)]
+                    let after = range.upperBound == line.endIndex ? nil : line[range.upperBound]
+                    return !SwiftCode.isWordPart(before) && !SwiftCode.isWordPart(after)
+                }
         }.map { $0 + 1 }
     }
 
@@ -48,7 +50,8 @@ struct SwiftCode {
         var pending: Int?
         for (index, line) in lines.enumerated() {
             if SwiftCode.declaresFunction(line) { pending = index + 1 }
-            for character in line {
+            guard strpbrk(line, "(){}") != nil else { continue }
+            for character in line.unicodeScalars {
                 switch character {
                 case "(": parentheses += 1
                 case ")": parentheses -= 1
@@ -76,6 +79,9 @@ struct SwiftCode {
     }
 
     private static func declaresFunction(_ line: String) -> Bool {
+        guard strstr(line, "func") ?? strstr(line, "init") ?? strstr(line, "subscript") != nil else {
+            return false
+        }
         let words = line.split(whereSeparator: { !isWordPart($0) })
         guard let keyword = words.firstIndex(where: { ["func", "init", "deinit", "subscript"].contains($0) })
         else { return false }
@@ -128,7 +134,8 @@ private struct Scanner {
 
     private func starts(_ text: StaticString, at offset: Int = 0) -> Bool {
         let count = text.utf8CodeUnitCount
-        guard position + offset + count <= source.count else { return false }
+        guard position + offset + count <= source.count, source[position + offset] == text.utf8Start.pointee
+        else { return false }
         return (0..<count).allSatisfy { source[position + offset + $0] == text.utf8Start[$0] }
     }
 
