@@ -7,6 +7,7 @@ the ratio are shown."""
 import datetime
 import json
 import os
+from statistics import median
 
 FILE = os.path.join(os.path.dirname(os.path.realpath(__file__)), "kept-runs.json")
 KEPT_MAXIMUM = 12
@@ -64,7 +65,7 @@ def name(figure):
 
 
 def rows(kept, run):
-    """A table of ratios: the newest kept runs that have one of this run's figures, and this run at the end."""
+    """A table of ratios: the newest kept runs that have one of this run's figures, this run, and the median of all quiet ones."""
     wanted = {name(figure) for figure in run["figures"]}
     columns = [one for one in kept if wanted & {name(figure) for figure in one["figures"]}][-SHOWN_MAXIMUM:]
     columns.append(run)
@@ -78,10 +79,14 @@ def rows(kept, run):
             f"{max(one['foreign'] or 0, one['stolen'] or 0):.0%}{' NOISY' if is_noisy(one) else ''}"
             for one in columns],
     ]
+    for row, title in zip(table, ("median (runs)", "", "", "", "")):
+        row.append(title)
     for figure in run["figures"]:
         values = [{name(other): other for other in one["figures"]}.get(name(figure)) for one in columns]
         table.append([*name(figure)] + [
             f"{value['value']:.2f} {value['unit']}".replace(" ×", "×") if value else "–" for value in values])
+        quiet = [other["value"] for one in (*kept, run) if not is_noisy(one) for other in one["figures"] if name(other) == name(figure)]
+        table[-1].append(f"{median(quiet):.2f} ({len(quiet)})" if quiet else "–")
     return table
 
 

@@ -4,6 +4,7 @@ from statistics import median
 
 from kept_runs import is_noisy
 from mesh import OURS
+from tunnels import TUNNELS
 
 LESS, MORE = "≤", "≥"
 
@@ -49,7 +50,7 @@ SHOWN = [
     BULK, CPU, P50, P99, REQUESTS, NEW4, NEW16, IDLE, IDLE_ALONE, BESIDE, BESIDE_ALONE, BESIDE_OTHER, START,
     *MEMORY.values(),
 ]
-PATHS = ["loopback", "slirp4netns", "haproxy", "pooled", "judged", *OURS]
+PATHS = ["loopback", "slirp4netns", "haproxy", "pooled", "judged", *TUNNELS, *OURS]
 
 
 class Goal:
@@ -71,7 +72,15 @@ class Goal:
             "figure": self.title, "path": path, "against": self.against, "value": value, "n": counts,
             "parts": parts, "unit": self.unit, "sense": self.sense, "goal": goal, "stretch": stretch,
             "met": self._met(value, goal), "stretch met": self._met(value, stretch),
+            "spread": self.spread(samples, path),
         }
+
+    def spread(self, samples, path):
+        """The least and the most of the values that each round would give alone."""
+        rounds = {sample["round"] for sample in samples}
+        values = [self.value([one for one in samples if one["round"] == number], path)[0] for number in rounds]
+        values = [value for value in values if value is not None]
+        return [min(values), max(values)] if len(values) > 1 else None
 
     def _met(self, value, goal):
         if value is None or goal is None:
@@ -146,17 +155,23 @@ class Difference(Goal):
 
 GOALS = [
     Ratio(BULK, "slirp4netns", MORE, {"veth": (0.8, 1.0), "slirp": (0.4, None)}),
-    Ratio(BULK, "haproxy", MORE, {"veth": (1.0, 1.5)}),
-    Ratio(CPU, "haproxy", LESS, {"veth": (1.0, 0.7)}),
+    Ratio(BULK, "haproxy", MORE, {"veth": (1.0, 1.5), "sealed": (1.5, None), "slirp": (1.2, None)}),
+    Ratio(BULK, "nebula", MORE, {}),
+    Ratio(BULK, "wireguard", MORE, {}),
+    Ratio(CPU, "haproxy", LESS, {"veth": (1.0, 0.7), "sealed": (0.6, None), "slirp": (0.9, None)}),
     Ratio(CPU, "judged", LESS, {"veth": (0.5, 0.35), "slirp": (0.8, None)}),
     Ratio(CPU, "slirp4netns", LESS, {"veth": (2.0, 1.5)}),
-    Ratio(P50, "judged", LESS, {"veth": (0.6, 0.45), "slirp": (0.8, None)}),
+    Ratio(P50, "judged", LESS, {"veth": (0.35, None), "sealed": (0.45, None), "slirp": (0.7, None)}),
     Ratio(P99, "judged", LESS, {"veth": (0.6, 0.45), "slirp": (0.8, None)}),
     Ratio(REQUESTS, "judged", MORE, {"veth": (1.5, 2.0), "slirp": (1.2, None)}),
+    Ratio(REQUESTS, "nebula", MORE, {}),
+    Ratio(REQUESTS, "wireguard", MORE, {}),
     Ratio(NEW4, "judged", MORE, {"veth": (10, 14), "slirp": (4, None)}),
     Ratio(NEW16, "judged", MORE, {"veth": (10, 14), "slirp": (4, None)}),
-    Ratio(NEW4, "pooled", MORE, {"veth": (0.45, 0.65)}),
-    Ratio(NEW16, "pooled", MORE, {"veth": (0.45, 0.65)}),
+    Ratio(NEW4, "pooled", MORE, {"veth": (1.0, None), "sealed": (0.8, None)}),
+    Ratio(NEW16, "pooled", MORE, {"veth": (1.0, None), "sealed": (0.8, None)}),
+    Ratio(NEW16, "nebula", MORE, {"sealed": (1.2, None), "slirp": (0.9, None)}),
+    Ratio(NEW16, "wireguard", MORE, {}),
     OwnRatio(IDLE_RATIO, "itself without", [IDLE, IDLE_ALONE], MORE, {"veth": (0.7, 0.9)}),
     # "Without, at the same load": the same requests on an idle machine; and beside the same bulk stream of
     # another pair, which leaves as little of the processors, so that what differs is the sidecars' doing.
@@ -172,7 +187,7 @@ GOALS = [
     Memory(
         "launcher and init", [MEMORY["launcher", "idle"], MEMORY["init", "idle"]], {"veth": (2, 1)}),
     Difference(
-        START, LESS, {"veth": (20, 10), "slirp": (30, None)}, "launch to nginx's first byte, more by"),
+        START, LESS, {"veth": (10, None), "slirp": (10, None)}, "launch to nginx's first byte, more by"),
 ]
 
 
@@ -212,7 +227,7 @@ def summarize(meta, samples):
 
 
 def goal_rows(summary):
-    rows = [["", "path", "ours", "against", "", "result", "goal", "stretch", "n"]]
+    rows = [["", "path", "ours", "against", "", "result", "by round", "goal", "stretch", "n"]]
     for line in summary["goals"]:
         number = f"{line['value']:.2f} {line['unit']}".replace(" ×", "×")
         parts = line["parts"] + ["–"] * (2 - len(line["parts"]))
@@ -224,8 +239,9 @@ def goal_rows(summary):
             return f"{line['sense']} {line[key]:g} {'met' if met else 'MISSED' if key == 'goal' else 'not yet'}"
 
         rows.append([
-            line["figure"], line["path"], parts[0], line["against"], parts[1], number, aim("goal"),
-            aim("stretch"), "/".join(map(str, line["n"]))])
+            line["figure"], line["path"], parts[0], line["against"], parts[1], number,
+            "{:.2f} to {:.2f}".format(*line["spread"]) if line["spread"] else "–", aim("goal"), aim("stretch"),
+            "/".join(map(str, line["n"]))])
     return rows
 
 
@@ -257,6 +273,7 @@ def markdown(rows):
 def report(summary, form=aligned):
     """The two tables, and what a reader must know to believe them."""
     parts = [form(goal_rows(summary)), form(median_rows(summary))]
+    parts.append("; ".join(version for version in summary["meta"]["versions"].values() if version))
     if summary["foreign"] is not None:
         parts.append(
             f"Of all processors' time, {summary['foreign']:.0%} went to other programs and"
