@@ -9,6 +9,8 @@
 
 void mesh_tune_allocator(void) {
     mallopt(M_ARENA_MAX, 1);
+    // Fast bins are merged all at once, under the arena's lock: after a million frees that stalls every thread.
+    mallopt(M_MXFAST, 0);
     mallopt(M_MMAP_THRESHOLD, 16 << 20);
     mallopt(M_TRIM_THRESHOLD, 32 << 20);
 }

@@ -24,6 +24,11 @@ package final class SimulatedReplica {
     private var replica: StateReplica
     private var queue = SimulatedDiskQueue()
     private var replies: [ClientID: [UInt8]] = [:]
+    /// Background jobs that haven't run; they do in turn with the disk's operations.
+    package private(set) var jobs: [BackgroundJob] = []
+    /// Jobs wait until this is false again.
+    package var holdsJobs = false
+    private var isJobsTurn = false
 
     package init(
         _ number: UInt8, group: StateGroup, fsync: StateLogConfiguration.FsyncPolicy = .always,
@@ -44,13 +49,15 @@ package final class SimulatedReplica {
     package var operations: Int { queue.operations }
     /// What the disk does next; nil: nothing, or a job without operations.
     package var nextOperation: DiskOperation? { queue.next }
-    package var isDiskIdle: Bool { queue.isIdle }
+    package var isDiskIdle: Bool { queue.isIdle && jobs.isEmpty }
+    /// The store and the keyspace may differ.
+    package var isWorking: Bool { replica.isWorking }
 
     /// As a process that is killed, and started again; with an `id`, as another instance.
     package func restart(as id: InstanceID? = nil) {
         queue.forget()
         self.id = id ?? self.id
-        (replies, outbox) = ([:], [])
+        (replies, outbox, jobs) = ([:], [], [])
         (isReady, failure, isClosed) = (false, nil, false)
         (effectsLeft, isDead) = (nil, false)
         replica = StateReplica(settings, at: now)
@@ -66,7 +73,7 @@ package final class SimulatedReplica {
     package func kill() {
         isDead = true
         queue.forget()
-        replies = [:]
+        (replies, jobs) = ([:], [])
     }
 
     /// False: the process has ended, or ends here.
@@ -163,13 +170,28 @@ package final class SimulatedReplica {
     /// Performs one operation. False: there is none.
     @discardableResult
     package func step() -> Bool {
+        isJobsTurn.toggle()
+        if !jobs.isEmpty, !holdsJobs, isJobsTurn || queue.isIdle, !isDead {
+            let job = jobs.removeFirst()
+            job.run()
+            turn { _, _, _ in job.finish() }
+            return true
+        }
         guard !queue.isIdle, goesOn(), let step = queue.step(&disk) else { return false }
         if case .ended(let outcome) = step { turn { $0.handle(outcome, at: $1, effects: &$2) } }
         return true
     }
 
     package func settle() {
-        while step() {}
+        while step() || wakeIfDue() {}
+    }
+
+    /// Work in parts asks for the next turn at once.
+    private func wakeIfDue() -> Bool {
+        guard settings.server.largeElements != .max, !isDead, let due = nextDeadline, due <= now.monotonic
+        else { return false }
+        wake()
+        return true
     }
 
     /// What the sidecar's loop does with each thing that happens.
@@ -180,6 +202,7 @@ package final class SimulatedReplica {
         replica.store.absentLogBytesMaximum = absentLogBytesMaximum
         input(&replica, now, &effects)
         replica.endTurn(at: now, effects: &effects)
+        jobs += replica.takeJobs()
         for effect in effects {
             guard goesOn() else { return }
             switch effect {

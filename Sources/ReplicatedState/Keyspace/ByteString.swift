@@ -46,7 +46,20 @@ package struct ByteString: Hashable, Comparable, Sendable {
     }
 
     package static func < (left: ByteString, right: ByteString) -> Bool {
-        left.bytes.lexicographicallyPrecedes(right.bytes)
+        left.bytes.withUnsafeBytes { a in
+            right.bytes.withUnsafeBytes { b in
+                let common = min(a.count, b.count)
+                var offset = 0
+                while offset &+ 8 <= common,
+                    a.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
+                        == b.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
+                {
+                    offset &+= 8
+                }
+                while offset < common, a[offset] == b[offset] { offset &+= 1 }
+                return offset < common ? a[offset] < b[offset] : a.count < b.count
+            }
+        }
     }
 }
 

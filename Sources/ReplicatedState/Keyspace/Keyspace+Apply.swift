@@ -14,11 +14,12 @@ extension Keyspace {
     }
 
     private mutating func apply(_ mutation: Mutation) {
+        if case .large(let change) = mutation { return apply(change) }
         guard let stored = mutation.key else { return deleteEverything() }
         guard let (database, key) = Keyspace.resolve(stored) else { return applySharedEvent(mutation) }
         selected = database
         switch mutation {
-        case .deleteAll: break
+        case .deleteAll, .large: break
         case .delete, .expire:
             guard let index = place(key) else { return }
             remove(key, at: index, as: nil)
@@ -38,6 +39,24 @@ extension Keyspace {
         case .setScore, .addToScore, .removeScored: applyToSorted(key, mutation)
         case .setEntry, .removeEntry: applyToStream(key, mutation)
         case .insertElements, .setElement, .removeElements: applyToList(key, mutation)
+        }
+    }
+
+    private mutating func apply(_ change: LargeChange) {
+        switch change.summary {
+        case nil: for mutation in change.mutations() { apply(mutation) }
+        case .flush(let database)?:
+            guard databases.indices.contains(database) else { return }
+            selected = database
+            clearSelected()
+        case .copy(let source, let target)?:
+            guard let from = Keyspace.resolve(source), let (database, key) = Keyspace.resolve(target),
+                let value = databases[from.database].items[from.key]?.value.copied()
+            else { return }
+            selected = database
+            if let index = place(key) { remove(key, at: index, as: nil) }
+            put(value, under: key, expiry: Item.never)
+            notify(of: .large(change), key)
         }
     }
 
@@ -130,7 +149,7 @@ extension Keyspace {
             if place >= 0, place < object.ring.count { object.ring[place] = element }
         case .removeElements(_, let place, let count):
             let start = min(max(place, 0), object.ring.count)
-            object.ring.remove(start..<start + min(max(count, 0), object.ring.count - start))
+            remove(start..<start + min(max(count, 0), object.ring.count - start), of: object)
         default: break
         }
         if !object.ring.isEmpty { noteReady(key) }
@@ -175,13 +194,15 @@ extension Keyspace {
         if isTracked { isEmptied = true }
         let old = databases[selected].items
         guard !old.isEmpty else { return }
+        let (bytes, expiries) = (databases[selected].footprint, databases[selected].expiries)
+        discard((old, expiries), elements: bytes / Limits.largeElementBytes)
         databases[selected].items.removeAll()
         databases[selected].expiries = ScoreTree()
         changes &+= old.count
         noteAllReady()
-        for index in 0..<old.count {
-            footprint &-= old[index].value.footprint
-            if !databases[selected].watched.isEmpty { changed(old[index].key) }
+        grow(by: -bytes)
+        for watched in databases[selected].watched.keys where old.index(of: watched) != nil {
+            changed(watched)
         }
     }
 

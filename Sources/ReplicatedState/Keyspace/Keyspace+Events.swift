@@ -123,6 +123,7 @@ extension Keyspace {
     private static func event(of mutation: Mutation, _ left: Int) -> (KeyEventClasses, String)? {
         switch mutation {
         case .deleteAll: nil
+        case .large(let change): change.key == nil ? nil : (.generic, "copy_to")
         case .delete: (.generic, "del")
         case .expire: (.expired, "expired")
         case .setExpiry(_, let time): time == nil ? (.generic, "persist") : (.generic, "expire")

@@ -12,6 +12,8 @@ extension Keyspace {
         guard let index = databases[selected].items.index(of: key) else { return nil }
         let expiry = databases[selected].items[index].value.expiry
         if expiry != Item.never, ends > expiry {
+            // Only a read comes here while a job has the key, and it changes nothing.
+            if large.locksKeys, large.holds(key, writes: true) { return nil }
             remove(key, at: index, as: .expire(stored(key)))
             if !touched.isEmpty { touched[touched.count - 1].hasExpired = true }
             statistics.expired &+= 1
@@ -58,17 +60,14 @@ extension Keyspace {
     /// - Parameter isNew: false: another value stood there just now.
     @discardableResult
     mutating func add(_ key: ByteString, _ value: Value, isNew: Bool = true) -> Int {
-        let footprint = value.footprint &+ key.count &+ Keyspace.keyFootprint
-        self.footprint &+= footprint
+        let footprint = Footprint.of(key, value, hasReplicas: settings.hasReplicas)
+        grow(by: footprint)
         let item = Item(value: value, expiry: Item.never, footprint: footprint, touched: now / 1000)
         let index = databases[selected].items.insert(key, item)
         changed(key)
         if isNew { notify(.new, "new", key) }
         return index
     }
-
-    /// What a key takes beside its own bytes and its value.
-    static let keyFootprint = 96
 
     /// Replaces a key's value, whatever it was, without a mutation. The expiry stays.
     mutating func replace(at index: Int, _ value: Value) {
@@ -84,8 +83,11 @@ extension Keyspace {
     mutating func resized(at index: Int) -> ByteString {
         let old = databases[selected].items[index].value.footprint
         let key = databases[selected].items[index].key
-        let new = databases[selected].items[index].value.value.footprint &+ key.count &+ Keyspace.keyFootprint
-        footprint &+= new &- old
+        let new = Footprint.of(key, value(at: index), hasReplicas: settings.hasReplicas)
+        grow(by: new &- old)
+        if large.isSnapshotRunning, isRecording, value(at: index).pieces / 8 >= large.threshold {
+            large.elements += large.threshold
+        }
         databases[selected].items[index].value.footprint = new
         return key
     }
@@ -119,9 +121,11 @@ extension Keyspace {
         let item = databases[selected].items.remove(at: index)
         if item.expiry != Item.never {
             databases[selected].expiries.remove(key, score: Double(item.expiry))
+            grow(by: -Footprint.expiry)
         }
-        footprint &-= item.footprint
         if case .stream = item.value { noteReady(key) }
+        grow(by: -item.footprint)
+        discard(item.value, elements: item.value.pieces)
         if let mutation { record(mutation) }
         changed(key)
         return item.value
@@ -159,6 +163,9 @@ extension Keyspace {
     mutating func placeExpiry(_ key: ByteString, at index: Int, _ expiry: Int64) -> Bool {
         let old = databases[selected].items[index].value.expiry
         guard old != expiry else { return false }
+        if old == Item.never || expiry == Item.never {
+            grow(by: old == Item.never ? Footprint.expiry : -Footprint.expiry)
+        }
         if old != Item.never { databases[selected].expiries.remove(key, score: Double(old)) }
         if expiry != Item.never {
             databases[selected].expiries.insert(databases[selected].items[index].key, score: Double(expiry))
@@ -169,6 +176,7 @@ extension Keyspace {
 
     /// The time of the first key that ends, in any database.
     var nextExpiry: Int64? {
+        if large.locksKeys { return nil }
         var next: Int64?
         for database in databases where database.expiries.count > 0 {
             let first = Int64(clamping: Int(exactly: database.expiries[0].score) ?? .max)
@@ -179,6 +187,7 @@ extension Keyspace {
 
     /// Removes keys whose time has come, at most `count` of them; how many it were.
     mutating func expireDue(atMost count: Int) -> Int {
+        if large.locksKeys { return 0 }
         let before = selected
         defer { selected = before }
         var removed = 0
@@ -227,6 +236,7 @@ extension Keyspace {
     /// Gives what was recorded for an empty array, which is filled next: so two arrays are enough for all turns.
     mutating func swapMutations(_ empty: inout [Mutation]) {
         swap(&mutations, &empty)
+        large.elements = 0
         mutationBytes = 0
         mutationBytesMaximum = Limits.replicatedTurnBytesMaximum
     }

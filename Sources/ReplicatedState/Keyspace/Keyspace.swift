@@ -21,10 +21,11 @@ package struct Keyspace {
 
     var databases: [Database]
     var settings = KeyspaceSettings()
-    /// Roughly the bytes that all keys take; see `Value.footprint`.
+    /// Roughly the bytes that all keys take; see `Footprint`.
     var footprint = 0
     var statistics = Statistics()
     var strong = StrongNeeds()
+    var large = LargeWork()
 
     // MARK: The command that runs
 
@@ -94,6 +95,8 @@ package struct Keyspace {
         var items: HashTable<Item>
         /// Keys that expire, by their time.
         var expiries = ScoreTree()
+        /// Its part of the keyspace's.
+        var footprint = 0
         /// Who watches a key.
         var watched: HashTable<[Watch]>
         /// Who waits for a key, the longest first.

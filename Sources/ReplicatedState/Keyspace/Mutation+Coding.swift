@@ -13,6 +13,9 @@ extension Mutation {
         /// Kinds of their own, so that release 0.1.0 refuses a log with consumer groups, and doesn't drop them.
         case setGroupRecord = 32
         case removeGroupRecord
+        /// The first release doesn't read these two; see StrongReplica+Summaries.swift.
+        case copy = 100
+        case flush
     }
 
     private static let sameKey: UInt8 = 0x80
@@ -39,11 +42,16 @@ extension Mutation {
         case .insertElements: .insertElements
         case .setElement: .setElement
         case .removeElements: .removeElements
+        case .large(let change): change.key == nil ? .flush : .copy
         }
     }
 
     /// - Parameter last: the key of the mutation before; becomes this one's.
     func encode(into out: inout CompactWriter, after last: inout ByteString?) {
+        if case .large(let change) = self, change.summary == nil {
+            for one in change.mutations() { one.encode(into: &out, after: &last) }
+            return
+        }
         if let key {
             let isSame = key == last
             out.byte(kind.rawValue | (isSame ? Mutation.sameKey : 0))
@@ -54,6 +62,9 @@ extension Mutation {
         }
         switch self {
         case .delete, .expire, .deleteAll, .setExpiry(_, nil): break
+        case .large(let change):
+            if case .copy(let source, _)? = change.summary { out.string(source) }
+            if case .flush(let database)? = change.summary { out.unsigned(UInt64(database)) }
         case .setExpiry(_, let time?): out.signed(time.milliseconds)
         case .setString(_, let value), .editString(_, let value), .addMember(_, let value),
             .removeMember(_, let value), .removeField(_, let value), .removeScored(_, let value),
@@ -88,9 +99,9 @@ extension Mutation {
             throw .unknown(what: "mutation", value: UInt64(byte))
         }
         let isSame = byte & Mutation.sameKey != 0
-        if kind == .deleteAll {
+        if kind == .deleteAll || kind == .flush {
             guard !isSame else { throw .notCanonical(at: reader.offset) }
-            self = .deleteAll
+            self = try Mutation.read(kind, .empty, &reader)
             return
         }
         let key: ByteString
@@ -112,6 +123,8 @@ extension Mutation {
         switch kind {
         case .deleteAll: .deleteAll
         case .delete: .delete(key)
+        case .copy: .large(LargeChange(.copy(try reader.string(), to: key)))
+        case .flush: .large(LargeChange(.flush(database: try reader.place())))
         case .expire: .expire(key)
         case .persist: .setExpiry(key, nil)
         case .setExpiry: .setExpiry(key, WallTime(milliseconds: try reader.signed()))

@@ -65,6 +65,9 @@ package enum Mutation: Hashable, Sendable {
     case insertElements(ByteString, index: Int, [ByteString])
     case setElement(ByteString, index: Int, ByteString)
     case removeElements(ByteString, index: Int, count: Int)
+
+    /// Many mutations; only a keyspace whose `large.isUnderstood` records it.
+    case large(LargeChange)
 }
 
 extension Mutation {
@@ -72,6 +75,7 @@ extension Mutation {
     var key: ByteString? {
         switch self {
         case .deleteAll: nil
+        case .large(let change): change.key
         case .delete(let key), .expire(let key), .setExpiry(let key, _), .setString(let key, _),
             .editString(let key, _), .addToString(let key, _), .setField(let key, _, _),
             .addToField(let key, _, _),
@@ -89,7 +93,7 @@ extension Mutation {
         case .delete(let key), .expire(let key), .setExpiry(let key, _), .addToString(let key, _),
             .removeElements(let key, _, _):
             key.count
-        case .deleteAll: 0
+        case .deleteAll, .large: 0
         case .setString(let key, let value), .editString(let key, let value), .addMember(let key, let value),
             .removeMember(let key, let value), .setElement(let key, _, let value):
             key.count + value.count

@@ -15,6 +15,8 @@ package protocol SharedState: ~Copyable, SendableMetatype {
     mutating func close(at now: Now, effects: inout [StateReplica.Effect])
     mutating func handle(_ outcome: DiskOutcome, at now: Now, effects: inout [StateReplica.Effect])
     mutating func endTurn(at now: Now, effects: inout [StateReplica.Effect])
+    /// Work for other threads, after a turn: see LargeWork.swift.
+    mutating func takeJobs() -> [BackgroundJob]
     mutating func nextDeadline(at now: Now) -> MonotonicTime?
 
     // MARK: Clients

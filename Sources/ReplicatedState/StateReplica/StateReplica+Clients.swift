@@ -14,7 +14,7 @@ extension StateReplica {
         // What it would change now the others wouldn't hear of.
         if case .left = phase { return }
         server.receive(bytes, from: client, now: now)
-        if isServing { StateReplica.absorb(&server.keyspace, into: &store, at: now) }
+        if isServing, background.job == nil { StateReplica.absorb(&server.keyspace, into: &store, at: now) }
     }
 
     /// The beginning of the turn's delta, where that is plain strings: see `ReplicatedStore.absorb`.
@@ -118,6 +118,10 @@ extension StateReplica {
         facts.store = store.statistics
         facts.gossip = gossip.statistics
         facts.log = log.status
+        if background.job == nil {
+            server.replicationBytes = store.footprint
+            server.queuedBytes = store.log.weight + store.early.byteCount + log.unwrittenBytes
+        }
         noteClocks()
     }
 }

@@ -5,17 +5,14 @@ import Primitives
 extension StateReplica {
     package mutating func replicaUp(_ peer: InstanceID, at now: Now, effects: inout [Effect]) {
         guard isServing else { return early.append(peer) }
-        gossip(.peerUp(peer), at: now)
-        noteReplicas()
+        hear(.peerUp(peer), at: now)
         take(&effects)
     }
 
     package mutating func replicaDown(_ peer: InstanceID, at now: Now, effects: inout [Effect]) {
         early.removeAll { $0 == peer }
         guard isServing else { return }
-        gossip(.peerDown(peer), at: now)
-        noteAbsences(at: now)
-        noteReplicas()
+        hear(.peerDown(peer), at: now)
         take(&effects)
     }
 
@@ -33,15 +30,28 @@ extension StateReplica {
         // As if it were lost: what matters of it is sent again.
         guard !isBehind, server.writeRefusal == nil else { return }
         switch kind {
-        case Message.gossip:
-            // Own changes come first: what is joined now must find them in the store.
-            commit(at: now)
-            gossip(.message(from: peer, Array(message.dropFirst())), at: now)
+        case Message.gossip, Message.farewell: hear(.message(from: peer, message), at: now)
         case Message.published: server.publish(message: message.dropFirst())
-        case Message.farewell: hearFarewells(message.dropFirst(), from: peer, at: now)
         default: effects.append(.log(.info, "a message of kind \(kind) from replica \(peer), not known here"))
         }
         take(&effects)
+    }
+
+    /// What `hear` was given, whose turn it is. A message still begins with its kind.
+    mutating func handle(_ input: StateGossip.Input, at now: Now) {
+        guard case .message(let peer, let message) = input else {
+            gossip(input, at: now)
+            if case .peerDown = input { noteAbsences(at: now) }
+            return noteReplicas()
+        }
+        if message.first == Message.farewell {
+            return hearFarewells(message.dropFirst(), from: peer, at: now)
+        }
+        // Own changes come first: what is joined now must find them in the store.
+        commit(at: now)
+        gossip.isSnapshotRunning = server.keyspace.large.isSnapshotRunning
+        gossip(.message(from: peer, Array(message.dropFirst())), at: now)
+        if let (deltas, peer) = gossip.deferred.take() { beginJoin(deltas, from: peer) }
     }
 
     /// What the message says first.
@@ -66,6 +76,10 @@ extension StateReplica {
     mutating func gossip(_ input: StateGossip.Input, at now: Now) {
         var found: [StateGossip.Effect] = []
         gossip.handle(input, store: &store, at: now, effects: &found)
+        carryOut(found, at: now)
+    }
+
+    mutating func carryOut(_ found: [StateGossip.Effect], at now: Now) {
         for effect in found {
             switch effect {
             case .send(let peer, let bytes): effects.append(.send([Message.gossip] + bytes, to: peer))

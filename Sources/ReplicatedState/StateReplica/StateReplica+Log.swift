@@ -25,6 +25,7 @@ extension StateReplica {
                 if mergeKeeping == .inSnapshot { mergeKeeping = .kept }
                 effects.append(.log(.debug, "a snapshot stands for the \(record) records of the log so far"))
             case .snapshotFailed(let why):
+                server.keyspace.large.isSnapshotRunning = false
                 export = nil
                 if mergeKeeping == .inSnapshot { mergeKeeping = .wanted }
                 isSnapshotWanted = isSnapshotWanted || mergeKeeping == .wanted
@@ -151,26 +152,62 @@ extension StateReplica {
 
     mutating func beginSnapshot() {
         if facts.wantsSnapshot { (facts.wantsSnapshot, isSnapshotWanted) = (false, true) }
-        guard isSnapshotWanted, export == nil, log.beginSnapshot() != nil else { return }
+        writeSnapshot()
+        guard isSnapshotWanted, export == nil, background.job == nil, log.beginSnapshot() != nil else {
+            return
+        }
         isSnapshotWanted = false
         // The records before go, and with them the one that says which epoch this is.
         guard keepEpoch() else { return }
         if mergeKeeping == .wanted { mergeKeeping = .inSnapshot }
-        export = StateExport(store)
+        export = SnapshotJob(store)
+        server.keyspace.large.isSnapshotRunning =
+            server.keyspace.footprint / Limits.largeElementBytes >= server.keyspace.large.threshold
         writeSnapshot()
     }
 
     private mutating func writeSnapshot() {
-        guard var export else { return }
-        self.export = nil
-        while let piece = refusedPiece ?? export.next(Limits.stateChunkBytesMaximum) {
-            refusedPiece = nil
-            guard log.appendSnapshot(piece) else {
-                refusedPiece = piece
-                self.export = export
-                return
+        while let job = export, job.isDone {
+            while let piece = job.pieces.first {
+                guard log.appendSnapshot(piece) else { return }
+                job.pieces.removeFirst()
+            }
+            if job.isComplete {
+                (export, server.keyspace.large.isSnapshotRunning) = (nil, false)
+                return log.endSnapshot()
+            }
+            if server.keyspace.large.isSnapshotRunning {
+                job.isDone = false
+                server.keyspace.large.jobs.append(job)
+            } else {
+                job.run()
             }
         }
-        log.endSnapshot()
+    }
+}
+
+/// Sorts and encodes a copy of the store. Each run makes the next megabyte of the snapshot.
+final class SnapshotJob: BackgroundJob, @unchecked Sendable {
+    private var store: ReplicatedStore?
+    private var export: StateExport?
+    var pieces: [[UInt8]] = []
+
+    init(_ store: ReplicatedStore) {
+        self.store = store
+        super.init(isUrgent: false)
+        isDone = true
+    }
+
+    var isComplete: Bool { store == nil && export == nil }
+
+    override func run() {
+        if let store = store.take() { export = StateExport(store) }
+        while pieces.count < Limits.stateSnapshotUnwrittenBytesMaximum / Limits.stateChunkBytesMaximum {
+            guard let piece = export?.next(Limits.stateChunkBytesMaximum) else {
+                export = nil
+                return
+            }
+            pieces.append(piece)
+        }
     }
 }

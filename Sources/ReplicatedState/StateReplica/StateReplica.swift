@@ -108,9 +108,9 @@ package struct StateReplica: ~Copyable {
     var mergeKeeping = MergeKeeping.kept
     /// The snapshot that is read, while the log opens.
     var snapshot: StateImport?
-    /// The snapshot that is written, and its next piece, where the log had no room for it.
-    var export: StateExport?
-    var refusedPiece: [UInt8]?
+    /// The snapshot that is written.
+    var export: SnapshotJob?
+    var background = ReplicaBackground()
     /// Answers that wait for the disk, in their order.
     var held: [HeldAnswer] = []
     /// The last record of the log that the answers of this turn follow upon, and how far the disk is.
@@ -147,6 +147,8 @@ package struct StateReplica: ~Copyable {
         server = StateServer(configuration: configuration, seed: settings.seed, now: now)
         store = ReplicatedStore(replica: replica, hash: server.keyspace.hash)
         gossip = StateGossip(group: settings.group)
+        gossip.largeElements = configuration.largeElements
+        server.keyspace.large.isUnderstood = true
         log = StateLog(
             configuration: StateLogConfiguration(
                 group: settings.group, segmentBytes: settings.segmentBytes, fsync: settings.fsync))
@@ -171,6 +173,8 @@ package struct StateReplica: ~Copyable {
 
     /// Writes what isn't written, and that the log ended in order; then `closed`.
     package mutating func close(at now: Now, effects: inout [Effect]) {
+        background.closesNext = background.job != nil
+        if background.closesNext { return }
         if isServing {
             commit(at: now)
             keepDepartures()
@@ -194,16 +198,22 @@ package struct StateReplica: ~Copyable {
 
     /// Does what time has made due, and puts on its way what this turn has changed.
     package mutating func endTurn(at now: Now, effects: inout [Effect]) {
+        if background.closesNext, let job = background.job, job.isDone {
+            takeBack(from: job, at: now)
+            close(at: now, effects: &effects)
+        }
         if isServing {
-            server.isHeld = isBehind
+            continueWork(at: now)
+            lockWriters()
             server.advance(to: now)
-            commit(at: now)
+            if !commitSoon(at: now), !isWorking {
+                gossipDeadline(at: now)
+                settleAlone(at: now)
+                keepDepartures()
+                bidFarewell(at: now)
+            }
             sendPublished()
-            gossipDeadline(at: now)
-            settleAlone(at: now)
-            keepDepartures()
             noteConditionals()
-            bidFarewell(at: now)
         }
         var jobs: [StateLogEffect] = []
         if let deadline = log.nextDeadline, deadline <= now.monotonic {
@@ -212,8 +222,10 @@ package struct StateReplica: ~Copyable {
         if isServing { beginSnapshot() }
         log.flush(at: now.monotonic, effects: &jobs)
         carryOut(jobs, at: now)
-        if isServing { noteFacts() }
-        server.isHeld = isBehind
+        if isServing {
+            noteFacts()
+            lockWriters()
+        }
         take(&effects)
     }
 
@@ -222,7 +234,9 @@ package struct StateReplica: ~Copyable {
 
     package mutating func nextDeadline() -> MonotonicTime? {
         guard isServing else { return log.nextDeadline }
-        return .earlier(.earlier(server.nextDeadline, log.nextDeadline), gossip.nextDeadline)
+        if hasWork { return server.now.monotonic }
+        return .earlier(
+            .earlier(server.nextDeadline, log.nextDeadline), isWorking ? nil : gossip.nextDeadline)
     }
 
     mutating func take(_ out: inout [Effect]) {
@@ -236,19 +250,13 @@ package struct StateReplica: ~Copyable {
 extension StateReplica {
     /// What the clients' commands changed goes to the log and to the replicas.
     mutating func commit(at now: Now) {
-        let isOne = server.keyspace.mutationBytes <= Limits.replicatedDeltaBytesMaximum
         var mutations: [Mutation] = []
         swap(&mutations, &taken)
         server.keyspace.swapMutations(&mutations)
-        var start = 0
-        while start < mutations.count || store.open != nil {
-            let end = isOne ? mutations.count : start + mutations[start...].countForDelta
-            if store.commit(mutations[start..<end], at: now) {
-                keep(store.committed)
-                gossip(.committed, at: now)
-            }
-            start = end
-        }
+        var deltas: [[UInt8]] = []
+        store.commitAll(mutations, at: now) { deltas.append($0) }
+        for delta in deltas { keep(delta) }
+        if !deltas.isEmpty { gossip(.committed, at: now) }
         mutations.removeAll(keepingCapacity: mutations.capacity <= 1 << 11)
         swap(&mutations, &taken)
         correct(at: now)
@@ -256,7 +264,8 @@ extension StateReplica {
 
     /// What the keyspace couldn't know as it ran the command.
     private mutating func correct(at now: Now) {
-        guard !store.corrections.isEmpty else { return }
+        // A command's job would overwrite them with its copies.
+        guard !store.corrections.isEmpty, server.background.command == nil else { return }
         let corrections = store.corrections
         store.corrections = []
         show(corrections, at: now)
@@ -271,8 +280,10 @@ extension StateReplica {
     }
 
     /// It has happened, so it isn't refused; `isBehind` and the refusal of writes see to it that there is an end.
-    mutating func keep(_ delta: [UInt8]) {
-        do { lastRecord = try log.append(delta, type: RecordType.delta, isReserved: true) } catch {
+    mutating func keep(_ delta: [UInt8], checksum: UInt32? = nil) {
+        do {
+            lastRecord = try log.append(delta, type: RecordType.delta, isReserved: true, checksum: checksum)
+        } catch {
             // The store has it already, so that an answer would promise what a restart forgets.
             effects.append(.failed("a change can't be kept: \(error)"))
         }
@@ -287,17 +298,20 @@ extension StateReplica {
         _ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void
     ) {
         let mustWait = settings.fsync == .always
-        if mustWait, lastRecord > durable || !held.isEmpty || mergeKeeping != .kept {
+        if mustWait, awaitedRecord > durable || !held.isEmpty || mergeKeeping != .kept {
             hold(visit)
             release(visit)
         } else {
             server.takeOutput(visit)
         }
     }
+    /// Answers that have seen a job's changes stay in the server until those are on the disk.
+    private var awaitedRecord: UInt64 { background.records?.before ?? lastRecord }
+
     /// On a full disk only those wait that changed something before it was known to be full, and what
     /// follows them on their connections.
     private mutating func hold(_ visit: (ClientID, UnsafeRawBufferPointer, _ closes: Bool) -> Void) {
-        let (record, isFull) = (lastRecord, server.writeRefusal != nil)
+        let (record, isFull) = (awaitedRecord, server.writeRefusal != nil)
         var added: [HeldAnswer] = []
         let waiting = isFull ? Set(held.map(\.client)) : []
         server.takeOutput { client, bytes, closes in

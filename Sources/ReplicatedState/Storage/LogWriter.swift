@@ -23,7 +23,7 @@ struct LogWriter {
     var isSyncWanted = false
 
     private var highestNumber: UInt64
-    private var pending: [(type: UInt8, payload: [UInt8])] = []
+    private var pending: [(type: UInt8, payload: [UInt8], checksum: UInt32?)] = []
     private var given: UInt64
     private var flight: Flight?
     private var unsyncedSince: MonotonicTime?
@@ -61,8 +61,8 @@ struct LogWriter {
     /// All that was appended survives a crash.
     var isSettled: Bool { isIdle && durable == last && end != nil }
 
-    mutating func append(_ payload: [UInt8], type: UInt8) -> UInt64 {
-        pending.append((type, payload))
+    mutating func append(_ payload: [UInt8], type: UInt8, checksum: UInt32?) -> UInt64 {
+        pending.append((type, payload, checksum))
         unwrittenBytes += StateFrame.encodedBytes(payload: payload.count)
         last += 1
         return last
@@ -158,6 +158,18 @@ struct LogWriter {
             let frame = StateFrame(
                 sequence: given, lag: UInt32(clamping: given - durable), type: record.type,
                 payload: record.payload)
+            if let checksum = record.checksum, needed > Limits.stateBatchBytesMaximum {
+                // It is alone in its batch, and is neither copied nor read here.
+                var offset = start
+                for piece in frame.pieces(seed: segment.seed, payloadChecksum: checksum) where !piece.isEmpty
+                {
+                    flight.operations.append(.write(file: segment.file, offset: offset, piece))
+                    offset += piece.count
+                }
+                pending.removeFirst()
+                (flight.frameBytes, flight.through, flight.end) = (needed, given, offset)
+                return
+            }
             frame.append(to: &bytes, seed: segment.seed)
         }
         guard count > 0 else { return }

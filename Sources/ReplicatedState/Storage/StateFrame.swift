@@ -129,14 +129,32 @@ package struct StateFrame: Hashable, Sendable {
         (headBytes + count + alignment - 1) / alignment * alignment
     }
 
-    package func append(to bytes: inout [UInt8], seed: UInt32) {
-        let start = bytes.count
-        let end = start + StateFrame.encodedBytes(payload: payload.count)
+    /// With zeros for the checksum.
+    private func appendHead(to bytes: inout [UInt8]) {
         bytes.appendLittleEndian(UInt32(0))
         bytes.appendLittleEndian(UInt32(payload.count))
         bytes.appendLittleEndian(sequence)
         bytes.appendLittleEndian(lag)
         bytes.appendLittleEndian(UInt32(type))
+    }
+
+    /// What `append` appends, as head, payload and padding, without reading the payload.
+    func pieces(seed: UInt32, payloadChecksum: UInt32) -> [[UInt8]] {
+        var (head, checksum): ([UInt8], [UInt8]) = ([], [])
+        appendHead(to: &head)
+        let rest = Array(head[4...])
+        let padding = [UInt8](
+            repeating: 0, count: StateFrame.encodedBytes(payload: payload.count) - head.count - payload.count)
+        let both = CRC32C.joined(
+            CRC32C.checksum(rest, after: seed), payloadChecksum, secondCount: payload.count)
+        checksum.appendLittleEndian(CRC32C.checksum(padding, after: both))
+        return [checksum + rest, payload, padding]
+    }
+
+    package func append(to bytes: inout [UInt8], seed: UInt32) {
+        let start = bytes.count
+        let end = start + StateFrame.encodedBytes(payload: payload.count)
+        appendHead(to: &bytes)
         bytes += payload
         while bytes.count < end { bytes.append(0) }
         bytes.withUnsafeMutableBytes { buffer in
@@ -223,5 +241,26 @@ extension [UInt8] {
             guard offset >= 0, offset <= bytes.count - MemoryLayout<T>.size else { return 0 }
             return T(littleEndian: bytes.loadUnaligned(fromByteOffset: offset, as: T.self))
         }
+    }
+}
+
+extension CRC32C {
+    /// The checksum of two pieces in a row: the first one's times x to the power of the second one's bits, plus its own.
+    static func joined(_ first: UInt32, _ second: UInt32, secondCount: Int) -> UInt32 {
+        // Modulo the polynomial; the top bit is the lowest power.
+        func product(_ left: UInt32, _ right: UInt32) -> UInt32 {
+            var (sum, term): (UInt32, UInt32) = (0, right)
+            for bit in (0..<32).reversed() {
+                if left >> bit & 1 == 1 { sum ^= term }
+                term = term >> 1 ^ (term & 1 == 1 ? 0x82F6_3B78 : 0)
+            }
+            return sum
+        }
+        var (shifted, power, count): (UInt32, UInt32, Int) = (first, 1 << 23, secondCount)
+        while count > 0 {
+            if count & 1 == 1 { shifted = product(shifted, power) }
+            (power, count) = (product(power, power), count >> 1)
+        }
+        return shifted ^ second
     }
 }

@@ -79,13 +79,14 @@ package struct StateLog {
     ///   - type: 1 to 127, the owner's own.
     ///   - isReserved: it has happened already, so that it waits for a full or a slow disk and isn't
     ///     refused: whoever gives it sees to it that there is an end to such records.
+    ///   - checksum: the payload's CRC32C, where another thread has taken it.
     /// - Returns: its sequence.
     package mutating func append(
-        _ payload: [UInt8], type: UInt8, isReserved: Bool = false
+        _ payload: [UInt8], type: UInt8, isReserved: Bool = false, checksum: UInt32? = nil
     ) throws(StateLogRefusal) -> UInt64 {
         precondition(1...127 ~= type)
         if let refusal = refusal(of: payload.count, isReserved: isReserved) { throw refusal }
-        return writer.append(payload, type: type)
+        return writer.append(payload, type: type, checksum: checksum)
     }
 
     /// Whether a record would be refused, so that a command can be before it changes anything.

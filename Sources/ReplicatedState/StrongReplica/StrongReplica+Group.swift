@@ -50,11 +50,13 @@ struct GroupGreeting: Hashable {
     var takesPieces = true
     /// The keyspace events that it publishes. Nil: it is of release 0.1.0, which has no consumer groups either.
     var events: UInt16?
+    /// It reads entries that name a large change; see StrongReplica+Summaries.swift.
+    var readsSummaries = true
 
     func encoded() -> [UInt8] {
         var out = CompactWriter()
         out.byte(GroupGreeting.version)
-        out.byte((isGuest ? 1 : 0) | (isWitness ? 2 : 0) | (takesPieces ? 4 : 0))
+        out.byte((isGuest ? 1 : 0) | (isWitness ? 2 : 0) | (takesPieces ? 4 : 0) | (readsSummaries ? 64 : 0))
         out.fixed(group)
         out.fixed(node.number)
         out.unsigned(life)
@@ -69,6 +71,7 @@ struct GroupGreeting: Hashable {
         _ = try reader.byte()
         let flags = try reader.byte()
         (isGuest, isWitness, takesPieces) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
+        readsSummaries = flags & 64 != 0
         group = try reader.fixed()
         node = RaftNodeID(try reader.fixed())
         life = try reader.unsigned()
@@ -155,6 +158,8 @@ extension StrongReplica {
         peers[place].events = KeyEventClasses(rawValue: greeting.events ?? 0)
         older.removeAll { $0 == greeting.node }
         if greeting.events == nil, !greeting.isWitness { older.append(greeting.node) }
+        summaries.readers.remove(greeting.node)
+        if greeting.readsSummaries { summaries.readers.insert(greeting.node) }
         arePeersNew = true
         if core.promise.group == 0, greeting.group != 0 {
             self.core?.join(greeting.group)

@@ -10,10 +10,11 @@ extension StrongReplica {
         case .persist(let record):
             guard isServing else { return lateRecords.append(record) }
             storing(at: now) { storage, found in storage.append(record, &found) }
-        case .send(let node, let message): send(message, to: node, at: now)
+        case .send(let node, let message):
+            if !withholds(message, from: node) { send(message, to: node, at: now) }
         case .committed(let index, let entry, let isRepeated):
             guard index > position, !isAstray else { return }
-            if !isRepeated { apply(entry, at: now) }
+            if !isRepeated { apply(entry, index, at: now) }
             position = index
         case .leads(let term): lead(term, at: now)
         case .follows(let leader):
@@ -35,10 +36,11 @@ extension StrongReplica {
         }
     }
 
-    private mutating func apply(_ entry: RaftEntry, at now: Now) {
+    private mutating func apply(_ entry: RaftEntry, _ index: UInt64, at now: Now) {
         guard case .changes(_, let bytes, _) = entry.content, !bytes.isEmpty else { return }
         do {
             let changes = try GroupChanges(encoded: bytes)
+            noteSummaries(in: changes.mutations, at: index)
             server.apply(changes.mutations, now: clock.now(now))
         } catch {
             // To go on would be to differ from the others.
@@ -60,7 +62,7 @@ extension StrongReplica {
         for entry in core?.entries(behind: position) ?? [] where position < index {
             // First: who is served meanwhile has seen the entry.
             position += 1
-            apply(entry, at: now)
+            apply(entry, position, at: now)
         }
     }
 
@@ -87,6 +89,7 @@ extension StrongReplica {
         case .saveWanted: isSaveWanted = true
         case .saved(let index):
             core?.compact(through: index)
+            (summaries.saved, summaries.isSaving) = (index, false)
             facts.lastSnapshot = now.wall
         case .installed:
             guard let image = installing else { return }

@@ -79,6 +79,7 @@ extension StrongReplica {
         clock.hear(time.wall, at: now)
         // The entry that this makes: who is served meanwhile has seen it.
         position = (core?.last.index ?? position) + 1
+        server.keyspace.large.isUnderstood = maySummarize
         var answers: [GroupAnswer] = []
         noteNeeds()
         if let request = try? GroupRequest(encoded: payload) {
@@ -96,6 +97,7 @@ extension StrongReplica {
     }
 
     private mutating func propose(_ tag: RaftTag, _ answers: [GroupAnswer], at time: WallTime) {
+        noteSummaries(in: server.keyspace.mutations, at: position)
         let changes = GroupChanges(time: time, mutations: server.takeMutations()).encoded()
         var answer = GroupRequest.encoded(answers)
         guard changes.count + answer.count <= Limits.groupEntryBytesMaximum else {

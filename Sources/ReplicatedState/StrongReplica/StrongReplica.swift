@@ -102,6 +102,7 @@ package struct StrongReplica: ~Copyable {
     /// The keyspace events that the others know this replica to publish.
     var greetedEvents: KeyEventClasses = []
     var installing: RaftImage?
+    var summaries = SummaryFacts()
     var isSaveWanted = false
     var isImageWanted = false
     /// The log has been cut below what the keyspace has.
@@ -204,6 +205,7 @@ package struct StrongReplica: ~Copyable {
             turn(at: now)
             areFactsOld = true
             for notice in server.takeNotices() { effects.append(.log(.warning, notice)) }
+            server.queuedBytes = core?.log.byteCount ?? 0
         }
         if let deadline = storage.nextDeadline, deadline <= now.monotonic {
             storing(at: now) { storage, found in storage.handleDeadline(at: now.monotonic, &found) }

@@ -210,7 +210,7 @@ extension Driver {
     private func endAfterSpans() { end() }
 
     private func end() -> Never {
-        if let state, !state.close(atMost: .seconds(1)) {
+        if let state, !state.close(atMost: .seconds(2)) {
             logger.error("the disk is too slow, the next start takes the state's end from its log")
         }
         if !records.close(atMost: .milliseconds(500)) {

@@ -20,6 +20,8 @@ final class StateKeeper<Replica: SharedState & ~Copyable>: StateKeeping, @unchec
     private let pulse: StatePulse?
     private var replica: Replica
     private var disk: StateDisk?
+    /// For background jobs that clients wait for, and for the others.
+    private var workers: (urgent: StateWorker, other: StateWorker)?
     /// Jobs that the disk's thread has, or whose outcomes are on their way.
     private var jobs = 0
     /// One that this thread does itself, once all answers of the turn are written.
@@ -49,6 +51,12 @@ final class StateKeeper<Replica: SharedState & ~Copyable>: StateKeeping, @unchec
                     self?.handle(outcome, after: span)
                 }
             }
+            let deliver: @Sendable (BackgroundJob) -> Void = { [weak loop] job in loop?.post { job.finish() }
+            }
+            workers = (
+                try StateWorker(named: "mesh-state-work", deliver: deliver),
+                try StateWorker(named: "mesh-state-tidy", deliver: deliver)
+            )
         } catch {
             fail("\(error)")
         }
@@ -127,6 +135,7 @@ final class StateKeeper<Replica: SharedState & ~Copyable>: StateKeeping, @unchec
             if !bytes.isEmpty { loop.write(bytes, to: client) }
             if closes { loop.end(client) }
         }
+        for job in replica.takeJobs() { (job.isUrgent ? workers?.urgent : workers?.other)?.perform(job) }
         pulse?.ends()
     }
 
@@ -219,6 +228,7 @@ extension StateSettings {
     private func strong(seed: UInt64) -> StrongReplica.Settings {
         var server = StateConfiguration()
         server.memoryMaximum = Int(clamping: configuration.memory)
+        server.largeElements = Limits.largeElements
         var settings = StrongReplica.Settings(
             name: replica, files: group, founds: founds, server: server,
             voters: Int(configuration.replicas), seed: seed)
@@ -239,6 +249,7 @@ extension StateSettings {
             case .deny: .deny
             }
         server.memoryMaximum = Int(clamping: configuration.memory)
+        server.largeElements = Limits.largeElements
         let fsync: StateLogConfiguration.FsyncPolicy =
             switch configuration.fsync {
             case .always: .always

@@ -85,6 +85,28 @@ struct KeyspaceValueTests {
         #expect(walked == model.map(\.1))
     }
 
+    @Test("a ring of many pages does so too, and a copy of it stays as it was", arguments: 0..<3)
+    func pages(seed: UInt64) {
+        var numbers = SeededNumbers(state: seed)
+        var (ring, model) = (Ring(), [ByteString]())
+        for round in 0..<12 {
+            while model.count < 1_300 {
+                let place = [0, model.count, numbers.below(model.count + 1)][numbers.below(3)]
+                ring.insert(key(model.count + round), at: place)
+                model.insert(key(model.count + round), at: place)
+            }
+            let (copy, before) = (ring, model)
+            for count in [1, 1, 1, 1, 2, 300 + numbers.below(300)] {
+                let start = [0, model.count - count, numbers.below(model.count - count)][numbers.below(3)]
+                let pages = ring.remove(start..<start + count)
+                model.removeSubrange(start..<start + count)
+                #expect(pages.count >= count / 256 - 1)
+            }
+            #expect((0..<ring.count).map { ring[$0] } == model && (0..<copy.count).map { copy[$0] } == before)
+            #expect(ring.elementBytes == model.reduce(0) { $0 + $1.count })
+        }
+    }
+
     @Test("a ring does what an array does", arguments: 0..<5)
     func ring(seed: UInt64) {
         var numbers = SeededNumbers(state: seed)

@@ -9,7 +9,7 @@ extension ReplicaWorld {
 
     /// After a turn.
     func check(_ machine: SimulatedMachine) {
-        guard machine.isReady else { return }
+        guard machine.isReady, !machine.replica.isWorking else { return }
         let statistics = machine.replica.statistics
         let changes = statistics.commits &+ statistics.joins &+ statistics.reconciliations
         guard changes != machine.changes else { return }
@@ -20,6 +20,7 @@ extension ReplicaWorld {
         checkProgress(machine, to: version)
         (machine.version, machine.stateHash) = (version, nil)
         for other in machines where other !== machine && other.isReady && other.version == version {
+            guard !other.replica.isWorking, other.replica.version == version else { continue }
             compare(machine, other)
         }
         if changes % 64 == 0 { inspect(machine) }
@@ -88,7 +89,9 @@ extension ReplicaWorld {
     private var present: [SimulatedMachine] { machines.filter { !$0.hasLeft } }
 
     var isEqual: Bool {
-        guard present.allSatisfy({ $0.isReady }), let first = present.first else { return false }
+        guard present.allSatisfy({ $0.isReady && !$0.replica.isWorking }), let first = present.first else {
+            return false
+        }
         let version = first.replica.version
         // What ended is forgotten, once everybody is there who knows of it; where one left, and nobody has said
         // so, some may have forgotten an epoch of which others wait to hear from it.

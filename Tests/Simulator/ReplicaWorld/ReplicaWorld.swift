@@ -106,6 +106,8 @@ package final class ReplicaWorld {
     }
 
     private func prepare(_ machine: SimulatedMachine) {
+        // In every third world a few elements are a large change already.
+        if scenario.seed % 3 == 0 { machine.replica.settings.server.largeElements = 2 + machine.index }
         if defect == .answersEarly { machine.replica.settings.fsync = .none }
         if defect == .lyingDisk { machine.replica.disk.ignoresSyncs = true }
         if case .core(let mutant)? = defect { machine.replica.mutant = mutant }

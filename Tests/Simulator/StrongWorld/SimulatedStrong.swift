@@ -43,6 +43,7 @@ final class SimulatedStrong {
         settings.core.election = .milliseconds(200)
         settings.core.entriesKept = 20
         settings.core.batchBytes = 400
+        settings.server.largeElements = 50
         settings.core.isWitness = isWitness
         self.settings = settings
         clock = SimulatedClock(drift: Int64(index) * 70 - 100, offset: Int64(index) * 3_600_000)
@@ -130,6 +131,7 @@ final class SimulatedStrong {
         var effects: [StrongReplica.Effect] = []
         input(&replica!, now, &effects)
         replica!.endTurn(at: now, effects: &effects)
+        for job in replica!.takeJobs() { job.run() }
         for effect in effects {
             guard goesOn() else { return }
             switch effect {

@@ -49,6 +49,8 @@ package final class StrongWorld {
     var isQuiet = false
     /// What a session carries; nil: as much as there is.
     var bytesPerMillisecond: Int?
+    /// What all sessions have been given.
+    var bytesCarried = 0
     /// Replicas of the first release, as the others know them.
     var oldReplicas: Set<Int> = []
     /// By pair: the session, 0 without one, and when its last message arrives, each way.
@@ -220,6 +222,7 @@ package final class StrongWorld {
             let isOld = oldReplicas.contains(replica.index) || oldReplicas.contains(to)
             let bytes = isOld ? StrongWorld.inFirstRelease(message) : message
             trace.mix(UInt64(bytes.count))
+            bytesCarried += bytes.count
             let route = replica.index * replicas.count + to
             let delay = MonotonicTime.Span(nanoseconds: 50_000 + random.next() % 1_500_000)
             let free = max(now, isolatedUntil[replica.index], isolatedUntil[to])

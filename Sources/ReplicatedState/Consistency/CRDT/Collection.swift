@@ -3,6 +3,8 @@ struct CellCollection<Value: CellValue>: Sendable {
     private(set) var cells: [ByteString: Cell<Value>] = [:]
     /// Cells of which nothing shows.
     private(set) var hollow = 0
+    /// Cells with sums, or with several values.
+    private(set) var compound = 0
 
     var live: Int { cells.count - hollow }
     var isEmpty: Bool { cells.isEmpty }
@@ -17,19 +19,25 @@ struct CellCollection<Value: CellValue>: Sendable {
             if !cell.isEmpty { insert(name, cell) }
             return
         }
-        if !cells.values[place].isLive { hollow -= 1 }
+        count(cells.values[place], -1)
         body(&cells.values[place])
         if cells.values[place].isEmpty {
             cells.remove(at: place)
-        } else if !cells.values[place].isLive {
-            hollow += 1
+        } else {
+            count(cells.values[place], 1)
         }
+    }
+
+    private mutating func count(_ cell: Cell<Value>, _ step: Int) {
+        guard case .many = cell else { return }
+        compound += step
+        if !cell.isLive { hollow += step }
     }
 
     /// A cell of a name that has none.
     mutating func insert(_ name: ByteString, _ cell: Cell<Value>) {
         cells[name] = cell
-        if !cell.isLive { hollow += 1 }
+        count(cell, 1)
     }
 
     /// Takes away what the context covers, of every cell.
@@ -39,7 +47,7 @@ struct CellCollection<Value: CellValue>: Sendable {
         var changed: [ByteString] = []
         let old = cells
         cells = [:]
-        hollow = 0
+        (hollow, compound) = (0, 0)
         for (name, cell) in old {
             if case .one(let register) = cell {
                 if !context.covers(register.dot) {

@@ -31,6 +31,7 @@ struct Entry: Sendable {
     }
 
     var isPlain: Bool { box == nil }
+    var footprint: Int { box?.contents.footprint ?? 0 }
 
     var contents: Contents {
         if let box { return box.contents }

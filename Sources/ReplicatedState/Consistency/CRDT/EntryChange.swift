@@ -231,7 +231,7 @@ extension Mutation {
     /// The type that it changes; nil: the key as a whole.
     var contentKind: ContentKind? {
         switch self {
-        case .delete, .expire, .deleteAll, .setExpiry: nil
+        case .delete, .expire, .deleteAll, .setExpiry, .large: nil
         case .setString, .editString, .addToString: .string
         case .setField, .addToField, .removeField: .hash
         case .addMember, .removeMember: .set

@@ -186,13 +186,17 @@ extension ListContent {
 
 extension [Mutation] {
     fileprivate mutating func noteInsertion(_ key: ByteString, _ index: Int, _ value: ByteString) {
-        if case .insertElements(key, index: let start, var values)? = last, start + values.count == index {
-            removeLast()
-            values.append(value)
-            append(.insertElements(key, index: start, values))
-        } else {
-            append(.insertElements(key, index: index, [value]))
-        }
+        // Taken out first, so that the elements before aren't copied.
+        var run = takeInsertion(into: key, endingAt: index) ?? (index, [])
+        run.1.append(value)
+        append(.insertElements(key, index: run.0, run.1))
+    }
+
+    private mutating func takeInsertion(into key: ByteString, endingAt index: Int) -> (Int, [ByteString])? {
+        guard case .insertElements(key, index: let start, let values)? = last, start + values.count == index
+        else { return nil }
+        removeLast()
+        return (start, values)
     }
 
     fileprivate mutating func noteRemoval(_ key: ByteString, _ index: Int) {

@@ -19,6 +19,23 @@ extension ReplicatedStore {
         return isAny
     }
 
+    /// Commits in as few deltas as the log's records allow, which is nearly always one.
+    mutating func commitAll(_ recorded: [Mutation], at now: Now, keep: ([UInt8]) -> Void) {
+        var mutations = recorded
+        for case .large in recorded {
+            mutations = recorded.flatMap {
+                if case .large(let change) = $0 { change.mutations() } else { [$0] }
+            }
+            break
+        }
+        var start = 0
+        while start < mutations.count || open != nil {
+            let end = start + mutations[start...].countForDelta
+            if commit(mutations[start..<end], at: now) { keep(committed) }
+            start = end
+        }
+    }
+
     /// Begins the next `commit` with the first of these mutations, as far as they are plain strings, and takes
     /// them away: while what a command has touched is still in the processor's cache. Until the commit they are
     /// unseen: nothing tells of them.
@@ -175,6 +192,7 @@ extension ReplicatedStore {
         case .removeField, .removeMember, .removeScored, .removeEntry, .removeElements:
             commitRemoval(mutation, &draft)
         case .insertElements, .setElement: commitList(mutation, &draft)
+        case .large(let change): for one in change.mutations() { commit(one, &draft) }
         }
     }
 

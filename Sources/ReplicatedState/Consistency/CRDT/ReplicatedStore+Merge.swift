@@ -116,7 +116,9 @@ extension ReplicatedStore {
         let before = hash(of: entry, key)
         let wasShown = entry.kind != nil && !entry.isHidden
         let time = entry.isPlain ? nil : entry.contents.expiry?.winner(replicas)?.value
+        entryBytes -= entry.footprint
         entry.change { contents in contents = merge.merge(contents, theirs) }
+        if !entry.isEmpty { entryBytes += entry.footprint }
         entries[key] = entry.isEmpty ? nil : entry
         if let time { noteRest(of: key, until: time) }
         if !entry.isPlain { noteAnew(key) }

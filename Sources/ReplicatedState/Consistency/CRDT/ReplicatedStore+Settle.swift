@@ -77,18 +77,15 @@ extension ReplicatedStore {
 
     private mutating func forget(_ key: ByteString) {
         guard let place = entries.index(of: key), !entries[place].value.isPlain else { return }
-        entries[place].value.change { $0.forget() }
-        if entries[place].value.isEmpty { entries.remove(at: place) }
+        changeEntry(at: place) { $0.forget() }
     }
 
     /// While some replicas are away: the sums of those that are there. What else is left of the key stays.
     private mutating func forget(_ key: ByteString, besides away: Set<Int>) {
         guard let place = entries.index(of: key), !entries[place].value.isPlain else { return }
         let present = Set(standings.indices.filter { isLive($0) && !away.contains($0) })
-        entries[place].value.change { $0.forget { present.contains($0) } }
-        if entries[place].value.isEmpty {
-            entries.remove(at: place)
-        } else if !entries[place].value.isPlain, entries[place].value.contents.isUnsettled {
+        guard changeEntry(at: place, { $0.forget { present.contains($0) } }) else { return }
+        if !entries[place].value.isPlain, entries[place].value.contents.isUnsettled {
             unsettled.keep(key)
         }
     }

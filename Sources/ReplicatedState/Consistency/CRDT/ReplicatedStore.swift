@@ -21,6 +21,8 @@ import Primitives
 package struct ReplicatedStore: Sendable {
     /// By their keys. A copy of the store, as for a snapshot, shares all pages but those that change meanwhile.
     var entries: HashTable<Entry>
+    /// The sum of their footprints.
+    var entryBytes = 0
     var replicas = ReplicaTable()
     /// What is seen, by the replicas' places. One's own is the first.
     var seen: [UInt64] = [0]
@@ -163,15 +165,24 @@ extension ReplicatedStore {
             var entry = Entry()
             entry.change { $0.apply(change, &mutations) }
             if !entry.isEmpty { entries.insert(key, entry) }
+            if !entry.isEmpty { entryBytes += entry.footprint }
             note(entry, key)
             return
         }
-        entries[place].value.change { $0.apply(change, &mutations) }
-        if entries[place].value.isEmpty {
+        if changeEntry(at: place, { $0.apply(change, &mutations) }) { note(entries[place].value, key) }
+    }
+
+    /// - Returns: false where nothing is left of the entry, which is then removed.
+    @discardableResult
+    mutating func changeEntry(at place: Int, _ body: (inout Entry.Contents) -> Void) -> Bool {
+        entryBytes -= entries[place].value.footprint
+        entries[place].value.change(body)
+        guard !entries[place].value.isEmpty else {
             entries.remove(at: place)
-        } else {
-            note(entries[place].value, key)
+            return false
         }
+        entryBytes += entries[place].value.footprint
+        return true
     }
 
     /// Remembers a key that has something to forget once everybody knows.
@@ -183,6 +194,12 @@ extension ReplicatedStore {
     private mutating func deleteAll(_ change: Change, _ mutations: inout [Mutation]) {
         var one = Operation(key: change.operation.key, action: .delete([]))
         var fine: [Mutation] = []
+        // Plain strings simply go; from the last on, so that no entry moves that is yet to be looked at.
+        for place in (0..<entries.count).reversed() where amendments.isEmpty {
+            guard let dot = entries[place].value.plain?.dot, change.context.covers(dot) else { continue }
+            if change.reports { fine.append(.delete(entries[place].key)) }
+            entries.remove(at: place)
+        }
         for key in entries.keys.sorted() {
             one.key = key
             apply(

@@ -60,6 +60,11 @@ package struct StateGossip: Sendable {
 
     /// Whose replicas these are.
     let group: StateGroup?
+    /// Deltas of so many elements aren't joined at once, but left in `deferred` for the owner to `join`.
+    var largeElements = Int.max
+    var deferred: (deltas: [[UInt8]], peer: InstanceID)?
+    /// See `LargeWork.isSnapshotRunning`.
+    var isSnapshotRunning = false
 
     package init(group: StateGroup? = nil) { self.group = group }
 }
@@ -252,16 +257,37 @@ extension StateGossip {
         pump(index, store, &effects)
     }
 
+    /// Joins deltas that were deferred.
+    mutating func join(
+        _ deltas: [[UInt8]], from id: InstanceID, _ store: inout ReplicatedStore, _ now: Now,
+        _ effects: inout [Effect]
+    ) {
+        guard let index = peers.firstIndex(where: { $0.id == id }), store.isAdmitted(peers[index].replica)
+        else { return }
+        let before = largeElements
+        largeElements = .max
+        receiveDeltas(deltas, index, &store, now, &effects)
+        largeElements = before
+    }
+
     private mutating func receiveDeltas(
         _ deltas: [[UInt8]], _ index: Int, _ store: inout ReplicatedStore, _ now: Now,
         _ effects: inout [Effect]
     ) {
         var mutations: [Mutation] = []
         var origins = VersionVector()
-        for bytes in deltas {
+        for (place, bytes) in deltas.enumerated() {
+            if bytes.count / Limits.largeElementBytes >= largeElements {
+                deferred = (Array(deltas[place...]), peers[index].id)
+                break
+            }
             let delta: Delta
             do throws(CompactError) { delta = try Delta(encoded: bytes) } catch {
                 effects.append(.refused(peers[index].id, .malformed(error)))
+                break
+            }
+            if largeElements != .max, store.isLarge(delta, from: largeElements, isShared: isSnapshotRunning) {
+                deferred = (Array(deltas[place...]), peers[index].id)
                 break
             }
             peers[index].note(delta.origin, delta.to)
@@ -273,6 +299,7 @@ extension StateGossip {
             origins[delta.origin] = store.hasAll(of: delta.origin) ? delta.to : 1
         }
         finishJoin(mutations, &store, now, &effects)
+        if deferred != nil, origins.entries.isEmpty { return }
         var seen = VersionVector()
         for entry in origins.entries {
             let counter = store.counter(of: entry.replica)

@@ -18,6 +18,8 @@ package struct StateExport: Sendable {
     private let keys: [ByteString]
     private var nextKey = 0
     private var ready: [UInt8]
+    /// How much of `ready` was given.
+    private var given = 0
 
     package init(_ store: ReplicatedStore) { self.init(store, keys: store.entries.keys) }
 
@@ -35,6 +37,10 @@ package struct StateExport: Sendable {
 
     /// The next bytes of the stream, `maximum` at most; nil after the last.
     package mutating func next(_ maximum: Int) -> [UInt8]? {
+        if ready.count - given < maximum {
+            ready.removeFirst(given)
+            given = 0
+        }
         while ready.count < maximum, nextKey < keys.count {
             let key = keys[nextKey]
             nextKey += 1
@@ -48,8 +54,8 @@ package struct StateExport: Sendable {
             ready += record.bytes
         }
         guard !ready.isEmpty else { return nil }
-        let piece = Array(ready.prefix(maximum))
-        ready.removeFirst(piece.count)
+        let piece = Array(ready[given...].prefix(maximum))
+        given += piece.count
         return piece
     }
 }

@@ -63,10 +63,10 @@ extension RaftCore {
     }
 
     /// The owner's snapshot stands for all up to `index`.
-    package mutating func compact(through index: UInt64) {
+    package mutating func compact(through index: UInt64, keepsEntries: Bool = true) {
         var index = min(index, commit)
         let largest = log.start(ofLast: configuration.bytesKept, through: index)
-        index = max(index - min(index, configuration.entriesKept), largest)
+        if keepsEntries { index = max(index - min(index, configuration.entriesKept), largest) }
         if let image = leading?.image { index = min(index, image.id.last.index) }
         log.compact(through: index)
     }

@@ -3,6 +3,8 @@ struct RaftLog {
     /// The last entry that the snapshot includes.
     private(set) var base: RaftPosition
     private(set) var entries: [RaftEntry]
+    /// About what they take in memory.
+    private(set) var byteCount = 0
     /// The base's, and those of entries, in order.
     private var memberships: [(index: UInt64, members: RaftMembership)]
 
@@ -38,12 +40,16 @@ struct RaftLog {
 
     mutating func append(_ entry: RaftEntry) {
         entries.append(entry)
+        byteCount += RaftLog.weight(of: entry)
         if case .members(let members) = entry.content { memberships.append((last.index, members)) }
     }
+
+    private static func weight(of entry: RaftEntry) -> Int { entry.bytes + 160 }
 
     /// Drops `index` and all behind it.
     mutating func cut(from index: UInt64) {
         guard index > base.index, index <= last.index else { return }
+        for entry in entries.suffix(Int(last.index - index + 1)) { byteCount -= RaftLog.weight(of: entry) }
         entries.removeLast(Int(last.index - index + 1))
         while memberships.count > 1, memberships[memberships.count - 1].index >= index {
             memberships.removeLast()
@@ -54,6 +60,7 @@ struct RaftLog {
     mutating func compact(through index: UInt64) {
         guard index > base.index, let term = term(at: index) else { return }
         let members = members(at: index)
+        for entry in entries.prefix(Int(index - base.index)) { byteCount -= RaftLog.weight(of: entry) }
         entries.removeFirst(Int(index - base.index))
         base = RaftPosition(index: index, term: term)
         memberships = [(index, members)] + memberships.filter { $0.index > index }

@@ -70,18 +70,37 @@ extension Keyspace {
             delete(target)
         }
         guard let place = find(source) else { throw .noKey }
-        let expiry = item(at: place).expiry
-        let value = remove(source, at: place, as: .delete(stored(source)))
-        put(value, under: target, expiry: expiry)
+        move(source, at: place, to: target, in: selected)
         notify(.generic, "rename_from", source)
         notify(.generic, "rename_to", target)
         if onlyNew { reply.integer(1) } else { reply.ok() }
     }
 
+    /// Gives a key's value and expiry to one that isn't there.
+    private mutating func move(_ source: ByteString, at index: Int, to target: ByteString, in database: Int) {
+        let (home, expiry, name) = (selected, item(at: index).expiry, stored(source))
+        // A large value is recorded as a copy of its source, which is deleted afterwards.
+        let isCopied = recordsAsOne(value(at: index).pieces)
+        let value = remove(source, at: index, as: isCopied ? nil : .delete(name))
+        selected = database
+        put(value, under: target, expiry: expiry, from: name)
+        selected = home
+        if isCopied { record(.delete(name)) }
+    }
+
     /// Adds a whole value under a key that isn't there, with the mutations that make it.
-    mutating func put(_ value: Value, under key: ByteString, expiry: Int64, isNew: Bool = true) {
+    ///
+    /// - Parameter source: the key that has had this value, as mutations name it.
+    mutating func put(
+        _ value: Value, under key: ByteString, expiry: Int64, isNew: Bool = true,
+        from source: ByteString? = nil
+    ) {
         let index = add(key, value, isNew: isNew)
-        if isRecording { recordWhole(value, under: stored(key)) }
+        if let source, recordsAsOne(value.pieces) {
+            recordCopy(of: value, from: source, to: stored(key))
+        } else if isRecording {
+            recordWhole(value, under: stored(key))
+        }
         setExpiry(key, at: index, expiry)
         switch value.kind {
         case .list, .sorted, .stream: noteReady(key)
@@ -137,7 +156,7 @@ extension Keyspace {
             guard replaces else { return reply.integer(0) }
             delete(target)
         }
-        put(value.copied(), under: target, expiry: expiry)
+        put(value.copied(), under: target, expiry: expiry, from: Keyspace.stored(source, in: home))
         notify(.generic, "copy_to", target)
         reply.integer(1)
     }
@@ -152,11 +171,7 @@ extension Keyspace {
         let isTaken = find(key) != nil
         selected = home
         if isTaken { return reply.integer(0) }
-        let expiry = item(at: index).expiry
-        let value = remove(key, at: index, as: .delete(stored(key)))
-        selected = database
-        put(value, under: key, expiry: expiry)
-        selected = home
+        move(key, at: index, to: key, in: database)
         notify(.generic, "move_from", key)
         selected = database
         notify(.generic, "move_to", key)
@@ -208,8 +223,15 @@ extension Keyspace {
             if !others {
                 record(.deleteAll)
             } else if isRecording {
-                let items = databases[selected].items
-                for index in 0..<items.count { record(.delete(stored(items[index].key))) }
+                let (items, database) = (databases[selected].items, selected)
+                let change = LargeChange(.flush(database: database)) {
+                    items.entries.map { .delete(Keyspace.stored($0.key, in: database)) }
+                }
+                if recordsAsOne(items.count) {
+                    record(change, elements: items.count)
+                } else {
+                    for mutation in change.mutations() { record(mutation) }
+                }
             }
             clearSelected()
         }
@@ -239,6 +261,7 @@ extension Keyspace {
         let (items, expiries) = (databases[a].items, databases[a].expiries)
         (databases[a].items, databases[a].expiries) = (databases[b].items, databases[b].expiries)
         (databases[b].items, databases[b].expiries) = (items, expiries)
+        (databases[a].footprint, databases[b].footprint) = (databases[b].footprint, databases[a].footprint)
         for (from, to) in [(a, b), (b, a)] {
             // Keys of `to` stood in `from`, and are recorded as if they had been moved.
             selected = from

@@ -108,6 +108,7 @@ extension Keyspace {
         }
         guard let count else { return reply.bulk(pop(arguments[1], at: index, object, end)) }
         if count == 0 { return reply.emptyArray() }
+        if defers(touching: min(count, object.ring.count) / 4) { return }
         popMany(arguments[1], at: index, object, end, count)
     }
 
@@ -225,6 +226,13 @@ extension Keyspace {
         let wanted = try integer(2)
         let (key, element) = (arguments[1], arguments[3])
         guard let (index, object) = try listToChange(key) else { return reply.integer(0) }
+        // To compare an element costs far less than to remove it, and a queue's LREM with a count stops early.
+        if defers(
+            touching: wanted == 0
+                ? object.ring.count / 32 : min(Int(clamping: wanted.magnitude), object.ring.count))
+        {
+            return
+        }
         var left = wanted == 0 ? UInt64.max : wanted.magnitude
         var places: [Int] = []
         for step in 0..<object.ring.count where left > 0 {
@@ -247,6 +255,12 @@ extension Keyspace {
         reply.integer(places.count)
     }
 
+    /// Without a mutation.
+    mutating func remove(_ range: Range<Int>, of list: ListObject) {
+        let pages = list.ring.remove(range)
+        discard(pages, elements: range.count)
+    }
+
     mutating func trim() throws(CommandError) {
         let (start, end) = (try integer(2), try integer(3))
         let key = arguments[1]
@@ -254,11 +268,11 @@ extension Keyspace {
         let count = object.ring.count
         let kept = Keyspace.range(start, end, count: count) ?? 0..<0
         if kept.upperBound < count {
-            object.ring.remove(kept.upperBound..<count)
+            remove(kept.upperBound..<count, of: object)
             record(.removeElements(stored(key), index: kept.upperBound, count: count - kept.upperBound))
         }
         if kept.lowerBound > 0 {
-            object.ring.remove(0..<kept.lowerBound)
+            remove(0..<kept.lowerBound, of: object)
             record(.removeElements(stored(key), index: 0, count: kept.lowerBound))
         }
         notify(.list, "ltrim", key)

@@ -112,9 +112,14 @@ extension Keyspace {
             return count == nil ? reply.null() : reply.set(0)
         }
         if count == 0 { return reply.set(0) }
+        if defers(touching: min(Int(count ?? 1), object.count)) { return }
         if let count, count >= object.count {
             write(object)
-            if isRecording { object.visit { record(.removeMember(stored(key), $0)) } }
+            if object.count >= large.threshold, !settings.hasReplicas {
+                record(.delete(stored(key)))
+            } else if isRecording {
+                object.visit { record(.removeMember(stored(key), $0)) }
+            }
             notify(.set, "spop", key)
             return settle(key, at: index, isEmpty: true)
         }
@@ -192,7 +197,10 @@ extension Keyspace {
     }
 
     mutating func storeCombinedSets(_ operation: SetOperation) throws(CommandError) {
-        let result = combined(operation, try sets(2..<arguments.count))
+        let sets = try sets(2..<arguments.count)
+        let sizes = sets.map { $0?.count ?? 0 }
+        if defers(touching: operation == .intersection ? sizes.min() ?? 0 : sizes.reduce(0, +)) { return }
+        let result = combined(operation, sets)
         if replaceWhole(.set(result), under: arguments[1], isEmpty: result.count == 0) {
             notify(.set, "s\(operation.rawValue)store", arguments[1])
         }

@@ -65,6 +65,9 @@ extension Keyspace {
         var combination = try operands(countAt: first)
         try readOptions(
             &combination, operation, from: first + 1 + combination.operands.count, stores, onlyCounts)
+        let sizes = combination.operands.map { $0.operand?.count ?? 0 }
+        let elements = operation == .intersection ? sizes.min() ?? 0 : sizes.reduce(0, +)
+        if stores, defers(touching: elements) { return }
         let result = combined(operation, combination, onlyCounts)
         if stores {
             result.pack(settings)

@@ -224,8 +224,16 @@ extension Keyspace {
         let bounds = try rangeBounds(kind, 2, 3)
         let key = arguments[1]
         guard let (index, object) = try sortedToChange(key) else { return reply.integer(0) }
+        let ranks = ranks(bounds, false, RangeOptions(), object)
+        if defers(touching: ranks.count) { return }
+        if ranks.count == object.count, ranks.count >= large.threshold, !settings.hasReplicas {
+            record(.delete(stored(key)))
+            notify(.sorted, "zremrangeby\(kind.rawValue)", key)
+            settle(key, at: index, isEmpty: true)
+            return reply.integer(ranks.count)
+        }
         var members: [ByteString] = []
-        object.tree.forEach(in: ranks(bounds, false, RangeOptions(), object)) { members.append($1) }
+        object.tree.forEach(in: ranks) { members.append($1) }
         for member in members {
             _ = object.remove(member)
             record(.removeScored(stored(key), member: member))

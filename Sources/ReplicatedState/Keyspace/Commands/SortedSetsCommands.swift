@@ -164,6 +164,7 @@ extension Keyspace {
         guard let (index, object) = try sortedToChange(key) else { return reply.emptyArray() }
         if count == 0 { return reply.emptyArray() }
         let taken = min(count ?? 1, object.count)
+        if defers(touching: taken) { return }
         let nested = reply.isRESP3 && count != nil
         reply.array(nested ? taken : taken * 2)
         popScores(key, at: index, object, highest: highest, count: taken, nested: nested)

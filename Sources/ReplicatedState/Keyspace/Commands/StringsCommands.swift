@@ -62,11 +62,13 @@ extension Keyspace {
             notify(.string, "set", key)
             return index
         }
-        let old = databases[selected].items[existing].replaceString(bytes, at: now)
-        footprint &+= old.growth
+        let old = databases[selected].items[existing].replaceString(
+            bytes, at: now, hasReplicas: settings.hasReplicas)
+        grow(by: old.growth)
+        if let other = old.otherKind { discard(other, elements: other.pieces) }
         // The key that stands in the table: the argument's copy of it needn't be kept.
         let stored = stored(old.key)
-        if old.isOtherKind {
+        if old.otherKind != nil {
             record(.delete(stored))
             noteReady(key)
         }
@@ -76,7 +78,7 @@ extension Keyspace {
         if old.expiry != Item.never {
             if !keepingExpiry {
                 setExpiry(key, at: existing, Item.never)
-            } else if old.isOtherKind {
+            } else if old.otherKind != nil {
                 // What replicas delete has no expiry any more: it is set anew where it stays.
                 record(.setExpiry(stored, WallTime(milliseconds: old.expiry)))
             }
@@ -205,16 +207,16 @@ extension HashTable.Entry where Value == Keyspace.Item {
     /// Puts a string in the place of the value, whatever that was. The expiry stays.
     ///
     /// All at once, since each way from the keyspace to an item asks of three arrays whether anybody else has them.
-    fileprivate mutating func replaceString(_ bytes: ByteString, at now: Int64) -> (
-        key: ByteString, isOtherKind: Bool, expiry: Int64, growth: Int
+    fileprivate mutating func replaceString(_ bytes: ByteString, at now: Int64, hasReplicas: Bool) -> (
+        key: ByteString, otherKind: ReplicatedState.Value?, expiry: Int64, growth: Int
     ) {
-        let isOtherKind = value.value.kind != .string
+        let otherKind = value.value.kind == .string ? nil : value.value
         value.value = ReplicatedState.Value(string: bytes)
         value.touched = now / 1000
-        let footprint = value.value.footprint &+ key.count &+ Keyspace.keyFootprint
+        let footprint = Footprint.of(key, value.value, hasReplicas: hasReplicas)
         let growth = footprint &- value.footprint
         value.footprint = footprint
-        return (key, isOtherKind, value.expiry, growth)
+        return (key, otherKind, value.expiry, growth)
     }
 }
 

@@ -49,7 +49,7 @@ final class StateClient {
     var isStalled = false
     /// When a command that waits, and is asked again, gives up.
     var patience: MonotonicTime?
-    /// Up to which entry of the group's log its output has seen the state.
+    /// Up to which entry of the group's log its output has seen the state; in an eventual state, which large batch.
     var seen: UInt64 = 0
 
     // MARK: What it does

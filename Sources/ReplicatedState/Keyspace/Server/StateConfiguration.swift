@@ -23,8 +23,10 @@ package struct StateConfiguration: Sendable {
     package var conditional = Conditional.allow
     /// nil: nobody has to say AUTH.
     package var password: ByteString?
-    /// Bytes that keys may take; 0: any number.
+    /// Bytes that the state may take; 0: any number.
     package var memoryMaximum = 0
+    /// Work on so many elements goes to background jobs; `max`: the shell runs none.
+    package var largeElements = Int.max
     package var clientsMaximum = Limits.stateClientsMaximum
     /// Whether DEBUG is there, for tests.
     package var allowsDebug = false

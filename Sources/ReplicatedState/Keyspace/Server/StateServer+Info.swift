@@ -54,14 +54,6 @@ extension StateServer {
         ]
     }
 
-    private var memoryFields: [(String, String)] {
-        [
-            ("used_memory", String(keyspace.footprint)), ("used_memory_dataset", String(keyspace.footprint)),
-            ("number_of_cached_scripts", String(scripts.count)),
-            ("maxmemory", String(configuration.memoryMaximum)), ("maxmemory_policy", "noeviction"),
-        ]
-    }
-
     private var statisticFields: [(String, String)] {
         [
             ("total_connections_received", String(statistics.connections)),

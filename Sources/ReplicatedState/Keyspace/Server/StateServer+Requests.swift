@@ -58,6 +58,9 @@ extension StateServer {
                 return
             case .request:
                 swap(&keyspace.arguments, &parser.arguments)
+                if keyspace.large.locksKeys || keyspace.large.holdsWriters, isLockedOut(client) {
+                    return lockOut(client)
+                }
                 run(client)
                 if parser.isUnauthenticated { parser.isUnauthenticated = !client.isAuthenticated }
             }
@@ -94,7 +97,10 @@ extension StateServer {
         statistics.commands &+= 1
         let start = keyspace.reply.bytes.count
         let mode = client.replies
+        let elements = keyspace.large.elements
         dispatch()
+        if keyspace.large.isDeferred { startJob(for: client) }
+        if keyspace.large.elements != elements, !isShared { client.seen = keyspace.large.batch }
         if keyspace.reply.isTooLong { refuseReply(from: start) }
         if mode != .all || client.replies != .all { silence(client, mode, from: start) }
         if !keyspace.disturbed.isEmpty { disturb() }
@@ -242,7 +248,7 @@ extension StateServer {
     }
 
     private mutating func admitToMemory(_ command: Command) throws(CommandError) {
-        guard keyspace.footprint > configuration.memoryMaximum else { return }
+        guard countedMemory > configuration.memoryMaximum else { return }
         var isRefused = command.flags.contains(.denyoom)
         if let transaction = current.transaction {
             isRefused =

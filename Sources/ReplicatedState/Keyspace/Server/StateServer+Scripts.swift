@@ -89,7 +89,7 @@ extension StateServer {
 
     /// Whether a script with this header may begin now.
     private func admit(_ header: ScriptHeader, _ isReadOnly: Bool) throws(CommandError) -> ScriptRun {
-        let isFull = configuration.memoryMaximum > 0 && keyspace.footprint > configuration.memoryMaximum
+        let isFull = configuration.memoryMaximum > 0 && countedMemory > configuration.memoryMaximum
         let runsWithoutMemory = header.runsWithoutMemory || header.writesNothing
         if !header.isAbsent, !header.writesNothing {
             if let writeRefusal { throw CommandError(coded: writeRefusal) }

@@ -63,6 +63,10 @@ package struct StateServer: ~Copyable {
     var unreadInput = 0
     /// Connections whose requests wait for the end of the turn, or of `isHeld`.
     var waiting: [ClientID] = []
+    var background = ServerBackground()
+    /// Memory of the replica, as of the last turn: what it knows of keys, and changes for the disk and other replicas.
+    var replicationBytes = 0
+    var queuedBytes = 0
 
     // Under `consistency: strong`; see StateServer+Group.swift.
 
@@ -94,6 +98,7 @@ package struct StateServer: ~Copyable {
     package init(configuration: StateConfiguration, seed: UInt64, now: Now) {
         keyspace = Keyspace(seed: seed)
         keyspace.settings = configuration.keyspace
+        keyspace.large.threshold = configuration.largeElements
         self.configuration = configuration
         memoryGranted = configuration.memoryMaximum
         keyspace.reply.bytesMaximum =
@@ -218,8 +223,17 @@ package struct StateServer: ~Copyable {
         let taken = listed
         listed.removeAll(keepingCapacity: true)
         for id in taken {
-            guard let client = clients[id] else { continue }
+            guard let client = clients[id] else {
+                background.replies[id] = nil
+                continue
+            }
             if client.isPaused && !client.isClosing || client.seen > committed {
+                listed.append(id)
+                continue
+            }
+            if let piece = nextPiece(for: client) {
+                statistics.outputBytes += piece.count
+                piece.withUnsafeBytes { visit(id, $0, false) }
                 listed.append(id)
                 continue
             }

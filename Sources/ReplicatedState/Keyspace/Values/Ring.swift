@@ -1,7 +1,25 @@
-/// A list's elements: a ring that grows at both ends.
+/// A list's elements, in pages: it grows and shrinks at both ends, and a copy shares the pages that neither changes.
+///
+/// No page is empty, and all but the first and the last are full.
 struct Ring: Sendable {
-    private var slots: ContiguousArray<ByteString> = []
-    private var head = 0
+    struct Page: Sendable {
+        fileprivate var elements: ContiguousArray<ByteString> = []
+        fileprivate var bytes = 0
+
+        fileprivate mutating func insert(_ element: ByteString, at place: Int) {
+            bytes += element.count
+            elements.insert(element, at: place)
+        }
+
+        fileprivate mutating func remove(at place: Int) -> ByteString {
+            bytes -= elements[place].count
+            return elements.remove(at: place)
+        }
+    }
+
+    private static var pageSize: Int { 256 }
+
+    private var pages: [Page] = []
     private(set) var count = 0
     /// Sum of the elements' lengths, in bytes.
     private(set) var elementBytes = 0
@@ -12,113 +30,116 @@ struct Ring: Sendable {
 
     /// The element at `index`, 0 ..< count.
     subscript(index: Int) -> ByteString {
-        get { slots[slot(index)] }
+        get {
+            let (page, place) = locate(index)
+            return pages[page].elements[place]
+        }
         set {
-            elementBytes += newValue.count - slots[slot(index)].count
-            slots[slot(index)] = newValue
+            let (page, place) = locate(index)
+            let growth = newValue.count - pages[page].elements[place].count
+            elementBytes += growth
+            pages[page].bytes += growth
+            pages[page].elements[place] = newValue
         }
     }
 
     @inline(__always)
-    private func slot(_ index: Int) -> Int { (head &+ index) & (slots.count &- 1) }
+    private func locate(_ index: Int) -> (page: Int, place: Int) {
+        let behind = index - size(0)
+        return behind < 0 ? (0, index) : (1 + behind / Ring.pageSize, behind % Ring.pageSize)
+    }
+
+    @inline(__always)
+    private func size(_ page: Int) -> Int { pages[page].elements.count }
+
+    // MARK: One element
 
     mutating func append(_ element: ByteString) {
-        growIfFull()
-        slots[slot(count)] = element
-        count += 1
-        elementBytes += element.count
+        if pages.isEmpty || size(pages.count - 1) == Ring.pageSize { pages.append(Page()) }
+        add(element, pages.count - 1, size(pages.count - 1))
     }
 
     mutating func prepend(_ element: ByteString) {
-        growIfFull()
-        head = (head &- 1) & (slots.count &- 1)
-        slots[head] = element
+        if pages.isEmpty || size(0) == Ring.pageSize { pages.insert(Page(), at: 0) }
+        add(element, 0, 0)
+    }
+
+    mutating func popFirst() -> ByteString { take(0, 0) }
+
+    mutating func popLast() -> ByteString { take(pages.count - 1, size(pages.count - 1) - 1) }
+
+    /// Inserts before `index`, 0 ... count. Each page on the shorter side passes an element on.
+    mutating func insert(_ element: ByteString, at index: Int) {
+        if index == count { return append(element) }
+        var (page, place) = locate(index)
+        add(element, page, place)
+        let isToHead = index < count / 2
+        while size(page) > Ring.pageSize {
+            let extra = take(page, isToHead ? 0 : Ring.pageSize)
+            page += isToHead ? -1 : 1
+            if page < 0 { return prepend(extra) }
+            if page == pages.count { return append(extra) }
+            place = isToHead ? size(page) : 0
+            add(extra, page, place)
+        }
+    }
+
+    private mutating func remove(at index: Int) {
+        var (page, place) = locate(index)
+        let (last, isFromHead) = (pages.count - 1, index < count / 2)
+        _ = take(page, place)
+        while page > 0, page < last {
+            let other = isFromHead ? page - 1 : page + 1
+            place = isFromHead ? size(other) - 1 : 0
+            add(pages[other].elements[place], page, isFromHead ? 0 : size(page))
+            _ = take(other, place)
+            page = other
+        }
+    }
+
+    private mutating func add(_ element: ByteString, _ page: Int, _ place: Int) {
         count += 1
         elementBytes += element.count
+        pages[page].insert(element, at: place)
     }
 
-    mutating func popFirst() -> ByteString {
-        let element = slots[head]
-        slots[head] = ByteString([])
-        head = (head + 1) & (slots.count - 1)
+    private mutating func take(_ page: Int, _ place: Int) -> ByteString {
+        let element = pages[page].remove(at: place)
+        if size(page) == 0 { pages.remove(at: page) }
         count -= 1
         elementBytes -= element.count
-        shrinkIfSparse()
         return element
     }
 
-    mutating func popLast() -> ByteString {
-        let last = slot(count - 1)
-        let element = slots[last]
-        slots[last] = ByteString([])
-        count -= 1
-        elementBytes -= element.count
-        shrinkIfSparse()
-        return element
-    }
+    // MARK: Many
 
-    /// Inserts before `index`, 0 ... count; the shorter side makes room.
-    mutating func insert(_ element: ByteString, at index: Int) {
-        if index < count / 2 {
-            prepend(element)
-            for place in 0..<index { slots.swapAt(slot(place), slot(place + 1)) }
-        } else {
-            append(element)
-            var place = count - 1
-            while place > index {
-                slots.swapAt(slot(place), slot(place - 1))
-                place -= 1
-            }
+    /// Removes `range`, which lies within 0 ..< count. At an end whole pages go, whose elements aren't touched.
+    ///
+    /// - Returns: those pages, to be freed.
+    @discardableResult
+    mutating func remove(_ range: Range<Int>) -> [Page] {
+        if range.count <= 1 {
+            if let index = range.first { remove(at: index) }
+            return []
         }
-    }
-
-    /// Removes `range`, which lies within 0 ..< count; the shorter side closes the gap.
-    mutating func remove(_ range: Range<Int>) {
-        guard !range.isEmpty else { return }
-        if range.lowerBound < count - range.upperBound {
-            var place = range.lowerBound - 1
-            while place >= 0 {
-                slots.swapAt(slot(place), slot(place + range.count))
-                place -= 1
-            }
-            for _ in range { dropFirst() }
-        } else {
-            for place in range.upperBound..<count { slots.swapAt(slot(place), slot(place - range.count)) }
-            for _ in range { dropLast() }
+        let isAtHead = range.lowerBound < count - range.upperBound
+        let kept = (0..<(isAtHead ? range.lowerBound : count - range.upperBound)).map { _ in
+            isAtHead ? popFirst() : popLast()
         }
-        shrinkIfSparse()
+        var (left, whole) = (range.count, 0)
+        while whole < pages.count, case let page = isAtHead ? whole : pages.count - 1 - whole,
+            size(page) <= left
+        {
+            left -= size(page)
+            count -= size(page)
+            elementBytes -= pages[page].bytes
+            whole += 1
+        }
+        let places = isAtHead ? 0..<whole : pages.count - whole..<pages.count
+        let removed = Array(pages[places])
+        pages.removeSubrange(places)
+        for _ in 0..<left { _ = isAtHead ? popFirst() : popLast() }
+        for element in kept.reversed() { if isAtHead { prepend(element) } else { append(element) } }
+        return removed
     }
-
-    private mutating func dropFirst() {
-        elementBytes -= slots[head].count
-        slots[head] = ByteString([])
-        head = (head + 1) & (slots.count - 1)
-        count -= 1
-    }
-
-    private mutating func dropLast() {
-        let last = slot(count - 1)
-        elementBytes -= slots[last].count
-        slots[last] = ByteString([])
-        count -= 1
-    }
-
-    private mutating func growIfFull() {
-        if count == slots.count { resize(to: max(4, slots.count * 2)) }
-    }
-
-    private mutating func shrinkIfSparse() {
-        if slots.count > 16, count < slots.count / 4 { resize(to: slots.count / 2) }
-    }
-
-    private mutating func resize(to capacity: Int) {
-        var larger: ContiguousArray<ByteString> = []
-        larger.reserveCapacity(capacity)
-        for index in 0..<count { larger.append(self[index]) }
-        for _ in count..<capacity { larger.append(Ring.vacant) }
-        slots = larger
-        head = 0
-    }
-
-    private static let vacant: ByteString = ByteString([])
 }

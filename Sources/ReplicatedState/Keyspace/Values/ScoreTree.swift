@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   A weight-balanced tree (Adams; Δ = 3, Γ = 2 of Hirai and Yamamoto) in one array: each node knows the size
+//   A weight-balanced tree (Adams; Δ = 3, Γ = 2 of Hirai and Yamamoto) in numbered nodes: each node knows the size
 //   of its subtree, so that a rank is found, and found by, in O(log n). Nodes refer to each other by index,
 //   0 is the empty tree, and removed nodes are used again.
 
@@ -15,7 +15,28 @@ struct ScoreTree: Sendable {
         fileprivate var size: Int32
     }
 
-    private var nodes: ContiguousArray<Node> = [Node(score: 0, member: "", size: 0)]
+    /// In pages, so that neither growing nor the first change of a copy moves all of them.
+    private struct Nodes {
+        private var pages: ContiguousArray<ContiguousArray<Node>> = [[Node(score: 0, member: "", size: 0)]]
+        private(set) var count = 1
+
+        @inline(__always)
+        subscript(index: Int) -> Node {
+            _read { yield pages[index &>> 9][index & 511] }
+            _modify { yield &pages[index &>> 9][index & 511] }
+        }
+
+        mutating func append(_ node: Node) {
+            if count & 511 == 0 {
+                pages.append([])
+                pages[count &>> 9].reserveCapacity(512)
+            }
+            pages[count &>> 9].append(node)
+            count += 1
+        }
+    }
+
+    private var nodes = Nodes()
     private var root: Int32 = 0
     /// The first of the nodes that are free, chained by `left`.
     private var free: Int32 = 0

@@ -75,11 +75,12 @@ enum Value {
     var footprint: Int {
         switch self {
         case .integer: 0
-        case .text(let text), .raw(let text): text.count &+ 32
-        case .list(let list): list.ring.elementBytes &+ list.ring.count &* 48
-        case .hash(let hash): hash.table.keyBytes &+ hash.valueBytes &+ hash.table.count &* 100
-        case .set(let set): set.footprint
-        case .sorted(let sorted): sorted.table.keyBytes &+ sorted.table.count &* 110
+        case .text(let text), .raw(let text): text.count &+ Footprint.string
+        case .list(let list): Footprint.collection &+ list.ring.elementBytes &+ list.ring.count &* 56
+        case .hash(let hash):
+            Footprint.collection &+ hash.table.keyBytes &+ hash.valueBytes &+ hash.table.count &* 126
+        case .set(let set): Footprint.collection &+ set.footprint
+        case .sorted(let sorted): 2 &* Footprint.collection &+ sorted.table.keyBytes &+ sorted.count &* 110
         case .stream(let stream): stream.footprint
         }
     }
@@ -173,7 +174,7 @@ final class SetObject {
 
     var isIntset: Bool { integers != nil }
     var count: Int { integers?.count ?? table.count }
-    var footprint: Int { integers.map { $0.count * 8 } ?? (table.keyBytes &+ table.count &* 90) }
+    var footprint: Int { integers.map { $0.count * 8 } ?? (table.keyBytes &+ table.count &* 70) }
 
     func contains(_ member: ByteString) -> Bool {
         guard let integers else { return table.index(of: member) != nil }

@@ -97,7 +97,7 @@ struct ModelKeyspace: Equatable {
             }
         case .setEntry(let key, let id, let value): changeEntry(key, id, value)
         case .removeEntry(let key, let id): changeEntry(key, id, nil)
-        case .insertElements, .setElement, .removeElements: applyToList(mutation)
+        case .insertElements, .setElement, .removeElements, .large: applyToList(mutation)
         }
     }
 

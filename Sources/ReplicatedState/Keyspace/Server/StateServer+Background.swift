@@ -1,0 +1,207 @@
+// Commands that run in a job, and requests that wait for the keys of a job: see LargeWork.swift.
+import Primitives
+
+/// What the server keeps while jobs run.
+struct ServerBackground {
+    var command: CommandJob?
+    /// Requests that were read and wait for a lock, in their order. Their connections are stalled.
+    var lockedOut: [(client: ClientID, words: ContiguousArray<ByteString>)] = []
+    /// Keys that got elements from a change which is applied in parts.
+    var ready: [(database: Int, key: ByteString)] = []
+    /// Long output, which leaves a piece a turn and before the rest of its connection's.
+    var replies: [ClientID: ArraySlice<UInt8>] = [:]
+}
+
+/// A command with a keyspace of its own, which has copies of its keys. The originals are read meanwhile.
+final class CommandJob: BackgroundJob, @unchecked Sendable {
+    let client: ClientID
+    var scratch: Keyspace
+    /// The keys that it has changed.
+    var changed: [ByteString] = []
+
+    init(_ client: ClientID, _ scratch: Keyspace) {
+        self.client = client
+        self.scratch = scratch
+        super.init(isUrgent: true)
+    }
+
+    override func run() {
+        guard case .data(let body)? = scratch.command?.run else { return }
+        do throws(CommandError) { try body(&scratch) } catch { scratch.reply.error(error.text) }
+        for mutation in scratch.mutations {
+            if let key = mutation.key, changed.last != key, !changed.contains(key) { changed.append(key) }
+        }
+    }
+}
+
+extension StateServer {
+    // MARK: Locks
+
+    /// Whether the request that was read has to wait.
+    mutating func isLockedOut(_ client: StateClient) -> Bool {
+        guard let command = try? commandOfCall() else { return false }
+        guard let transaction = client.transaction else { return isLocked(command, keyspace.arguments) }
+        return command.name == "exec" && transaction.calls.contains { isLocked($0.command, $0.arguments) }
+    }
+
+    private func isLocked(_ command: Command, _ arguments: ContiguousArray<ByteString>) -> Bool {
+        let flags = command.flags
+        // RANDOMKEY goes on until it has removed the keys that have expired.
+        let mayTouchAny =
+            command.group == .scripting && flags.contains(.movableKeys) || command.name == "debug"
+            || command.name == "randomkey"
+        let writes =
+            mayTouchAny || flags.contains(.write) || flags.isSuperset(of: [.readonly, .mayReplicate])
+        guard writes || flags.contains(.readonly) else { return false }
+        if writes, keyspace.large.holdsWriters { return true }
+        guard keyspace.large.locksKeys else { return false }
+        let keys = mayTouchAny ? [] : command.allKeys(in: arguments)
+        if keys.isEmpty { return keyspace.large.holds(nil, writes: writes) }
+        return keys.contains { keyspace.large.holds($0, writes: writes) || writes && isMovedFrom($0) }
+    }
+
+    /// A client waits in BLMOVE for the key, and so a push to it writes to another one.
+    private func isMovedFrom(_ key: ByteString) -> Bool {
+        keyspace.databases.contains { database in
+            (database.waiting[key] ?? []).contains {
+                if case .move? = clients[$0]?.blocked?.wait.purpose { true } else { false }
+            }
+        }
+    }
+
+    mutating func lockOut(_ client: StateClient) {
+        client.isStalled = true
+        background.lockedOut.append((client.id, keyspace.arguments))
+    }
+
+    /// A lock is gone: the requests that waited are tried again.
+    mutating func admitLockedOut() {
+        guard !background.lockedOut.isEmpty else { return }
+        let requests = background.lockedOut
+        background.lockedOut = []
+        for (id, words) in requests {
+            guard let client = clients[id], !client.isClosing else { continue }
+            enter(client)
+            keyspace.arguments = words
+            client.isStalled = false
+            if isLockedOut(client) { lockOut(client) } else { run(client) }
+            woken.append(id)
+        }
+        finish()
+    }
+
+    // MARK: Commands
+
+    /// The command that ran has deferred its work. One job runs at a time, and none beside another lock.
+    mutating func startJob(for client: StateClient) {
+        keyspace.large.isDeferred = false
+        guard let command = keyspace.command else { return }
+        guard client.replies == .all else {
+            keyspace.mayWait = false
+            call(command)
+            keyspace.mayWait = true
+            return
+        }
+        guard !keyspace.large.locksKeys else { return lockOut(client) }
+        let keys = command.allKeys(in: keyspace.arguments)
+        var scratch = Keyspace(seed: keyspace.dice.next())
+        (scratch.settings, scratch.selected) = (keyspace.settings, keyspace.selected)
+        (scratch.now, scratch.ends, scratch.mutationBytesMaximum) = (keyspace.now, keyspace.ends, .max)
+        (scratch.arguments, scratch.command) = (keyspace.arguments, command)
+        (scratch.reply.version, scratch.reply.bytesMaximum) = (client.version, keyspace.reply.bytesMaximum)
+        for key in keys {
+            guard let index = keyspace.find(key), scratch.find(key) == nil else { continue }
+            let item = keyspace.item(at: index)
+            scratch.placeExpiry(key, at: scratch.add(key, item.value.copied(), isNew: false), item.expiry)
+        }
+        let job = CommandJob(client.id, scratch)
+        background.command = job
+        keyspace.large.jobs.append(job)
+        keyspace.large.commandLock = KeyLock(keys: Set(keys))
+        client.isStalled = true
+    }
+
+    /// Puts what a command's job has made in the place of its keys, all at once, and answers.
+    mutating func finishJob(now: Now) {
+        guard let job = background.command, job.isDone, !keyspace.large.holdsWriters else { return }
+        setTime(now)
+        (background.command, keyspace.large.commandLock) = (nil, nil)
+        keyspace.large.free(job)
+        let client = clients[job.client] ?? nobody
+        enter(client)
+        keyspace.selected = job.scratch.selected
+        for (_, key) in job.changed.compactMap(Keyspace.resolve) {
+            keyspace.install(job.scratch.databases[keyspace.selected].items[key], under: key)
+        }
+        let mutations = job.scratch.mutations
+        let change = LargeChange(nil, key: job.changed.count == 1 ? job.changed[0] : nil) { mutations }
+        keyspace.record(change, elements: mutations.count)
+        keyspace.events += job.scratch.events
+        let start = keyspace.reply.bytes.count
+        if start == 0 {
+            swap(&keyspace.reply.bytes, &job.scratch.reply.bytes)
+        } else {
+            keyspace.reply.bytes += job.scratch.reply.bytes
+        }
+        if job.scratch.reply.isTooLong { refuseReply(from: start) }
+        (client.isStalled, client.seen) = (false, keyspace.large.batch)
+        if keyspace.isTracked, let command = job.scratch.command { track(command) }
+        disturb()
+        serveReady()
+        publishEvents()
+        woken.append(job.client)
+        admitLockedOut()
+        finish()
+    }
+
+    /// A part of another replica's change, whose keys are locked. Those who wait for them are served after the last.
+    mutating func apply(part mutations: [Mutation], isLast: Bool, now: Now) {
+        setTime(now)
+        keyspace.apply(mutations)
+        for (database, key) in background.ready {
+            keyspace.selected = database
+            keyspace.noteReady(key)
+        }
+        background.ready = isLast ? [] : keyspace.ready
+        if !isLast { keyspace.ready = [] }
+        apply([], now: now)
+    }
+
+    // MARK: Long replies
+
+    /// The next piece of a long output; nil: the connection has none.
+    mutating func nextPiece(for client: StateClient) -> ArraySlice<UInt8>? {
+        let size = Limits.stateUnreadReplyBytesMaximum
+        if client.output.count > 2 * size, keyspace.large.isEnabled, background.replies[client.id] == nil {
+            background.replies[client.id] = client.output[...]
+            client.output = []
+        }
+        guard !background.replies.isEmpty, let rest = background.replies[client.id] else { return nil }
+        background.replies[client.id] = rest.count > size ? rest.dropFirst(size) : nil
+        if rest.count <= size { keyspace.large.free(rest) }
+        woken.append(client.id)
+        return rest.prefix(size)
+    }
+}
+
+extension Keyspace {
+    /// Replaces a key with what a job has made of it; nil: it is gone.
+    fileprivate mutating func install(_ item: Item?, under key: ByteString) {
+        if let index = databases[selected].items.index(of: key) { remove(key, at: index, as: nil) }
+        guard let item else { return }
+        placeExpiry(key, at: add(key, item.value, isNew: false), item.expiry)
+        if item.value.elements > 0 { noteReady(key) }
+    }
+}
+
+extension Command {
+    /// The keys of a call; empty where it has none, or they aren't known before it runs.
+    fileprivate func allKeys(in arguments: ContiguousArray<ByteString>) -> [ByteString] {
+        if flags.contains(.movableKeys) || keys.first == 0 {
+            guard !specs.contains("?") else { return [] }
+            return KeySpec.all(specs).flatMap { $0.places(in: arguments) ?? [] }.map { arguments[$0] }
+        }
+        let last = keys.last < 0 ? arguments.count + keys.last : min(keys.last, arguments.count - 1)
+        return stride(from: keys.first, through: last, by: max(keys.step, 1)).map { arguments[$0] }
+    }
+}

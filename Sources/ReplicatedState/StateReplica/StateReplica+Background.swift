@@ -1,0 +1,328 @@
+// Large changes are committed and joined by jobs, while clients are served: see LargeWork.swift.
+//
+// Theory of operation
+//
+//   The store is lent to one job at a time. The deltas are the same as without jobs. Meanwhile clients go on with the
+//   keyspace, and their mutations wait for the store, as the messages of other replicas do. The client whose command
+//   was large is answered once its delta is in the log.
+//
+//   Another replica's large delta takes three steps. A job decodes it, which tells its keys. From then on writes to
+//   those keys wait, while a second job joins it. Then reads wait too, while the keyspace gets it in parts.
+//
+//   All writers wait where a second job has to commit what came during the first, so that there is an end, and under
+//   `fsync: always`, until the job's deltas are on the disk. There reads of other keys don't wait for the disk.
+import Primitives
+
+/// What a replica keeps while jobs run.
+struct ReplicaBackground {
+    enum Join {
+        case decoding(DecodingJob)
+        case joining
+        /// The mutations that the keyspace doesn't have yet.
+        case applying(ArraySlice<Mutation>)
+    }
+
+    /// Has the store; the replica's own has no keys meanwhile, and must not be changed.
+    var job: StoreJob?
+    var join: Join?
+    /// What other replicas said and did meanwhile, and its bytes.
+    var inbox: [StateGossip.Input] = []
+    var inboxBytes = 0
+    /// Under `fsync: always`: the last record before a job's, and the job's last once that is known.
+    var records: (before: UInt64, last: UInt64?)?
+    /// The last batch of mutations whose clients may be answered.
+    var answered: UInt64 = .max
+    /// The job commits what came during the one before.
+    var isCatchingUp = false
+    /// The disk is behind by a job's deltas, for which only writers wait.
+    var isDraining = false
+    var closesNext = false
+}
+
+final class StoreJob: BackgroundJob, @unchecked Sendable {
+    enum Work {
+        case commit([Mutation])
+        case join(DecodingJob)
+    }
+
+    private var work: Work?
+    private let now: Now
+    private let partSize: Int
+    var store: ReplicatedStore
+    var gossip: StateGossip
+    /// All but `apply`; the checksum of each delta among them; and what the keyspace is to apply.
+    var effects: [StateGossip.Effect] = []
+    var checksums: [UInt32] = []
+    var mutations: [Mutation] = []
+
+    init(_ work: Work, _ store: ReplicatedStore, _ gossip: StateGossip, partSize: Int, at now: Now) {
+        (self.work, self.store, self.gossip) = (work, store, gossip)
+        (self.partSize, self.now) = (partSize, now)
+        super.init(isUrgent: true)
+    }
+
+    override func run() {
+        var found: [StateGossip.Effect] = []
+        switch work.take() {
+        case .commit(let mutations)?:
+            store.commitAll(mutations, at: now) { found.append(.joined($0)) }
+            gossip.handle(.committed, store: &store, at: now, effects: &found)
+        case .join(let decoded)?:
+            gossip.join(decoded.deltas, from: decoded.peer, &store, now, &found)
+            decoded.deltas = []
+        case nil: break
+        }
+        for effect in found {
+            if case .joined(let delta) = effect { checksums.append(CRC32C.checksum(delta)) }
+            if case .apply(let some) = effect { some.forEach(addInParts) } else { effects.append(effect) }
+        }
+    }
+
+    private func addInParts(_ mutation: Mutation) {
+        guard case .insertElements(let key, let index, let elements) = mutation else {
+            return mutations.append(mutation)
+        }
+        for start in stride(from: 0, to: elements.count, by: partSize) {
+            mutations.append(
+                .insertElements(key, index: index + start, Array(elements[start...].prefix(partSize))))
+        }
+    }
+}
+
+/// Finds the keys of another replica's deltas.
+final class DecodingJob: BackgroundJob, @unchecked Sendable {
+    let peer: InstanceID
+    var deltas: [[UInt8]]
+    var lock = KeyLock()
+
+    init(_ deltas: [[UInt8]], from peer: InstanceID) {
+        (self.deltas, self.peer) = (deltas, peer)
+        super.init(isUrgent: true)
+    }
+
+    override func run() {
+        var last: ByteString?
+        for bytes in deltas {
+            for operation in (try? Delta(encoded: bytes))?.operations ?? [] {
+                if case .deleteAll = operation.action { return lock.add(nil) }
+                if operation.key != last { lock.add(operation.key) }
+                last = operation.key
+            }
+        }
+    }
+}
+
+extension StateReplica {
+    package mutating func takeJobs() -> [BackgroundJob] { server.keyspace.large.takeJobs() }
+
+    /// The keyspace and the store may differ, since a job has work for one of them.
+    package var isWorking: Bool {
+        background.job != nil || background.join != nil || background.records != nil
+    }
+
+    // MARK: Turns
+
+    /// Takes over what jobs have done, and goes on with what waited for them.
+    mutating func continueWork(at now: Now) {
+        guard server.keyspace.large.isEnabled else { return }
+        let wasLent = background.job != nil
+        if let job = background.job, job.isDone { takeBack(from: job, at: now) }
+        if let last = background.records?.last, durable >= last || server.writeRefusal != nil {
+            background.records = nil
+        }
+        guard background.job == nil else { return server.finishJob(now: now) }
+        if background.records == nil {
+            // Own changes come first: what is joined must find them in the store.
+            if commitSoon(at: now) {
+                background.isCatchingUp = wasLent
+                return lockWriters()
+            }
+            background.answered = .max
+            continueJoin(at: now)
+        }
+        // Other replicas come before the writers that waited, so that a row of large commands doesn't shut them out.
+        for _ in 0..<(server.keyspace.large.holdsWriters ? background.inbox.count : 2) where mayReadInbox {
+            let input = background.inbox.removeFirst()
+            if case .message(_, let bytes) = input { background.inboxBytes -= bytes.count }
+            handle(input, at: now)
+        }
+        if !isWorking { gossipDeadline(at: now) }
+        if background.job == nil, background.records == nil, !isJoining { unlock() }
+        lockWriters()
+        if server.keyspace.large.holdsWriters, !mustWritersWait {
+            server.keyspace.large.holdsWriters = false
+            server.admitLockedOut()
+        }
+        server.finishJob(now: now)
+    }
+
+    /// The keys of another replica's delta are locked.
+    private var isJoining: Bool {
+        switch background.join {
+        case .joining?, .applying?: true
+        case .decoding?, nil: false
+        }
+    }
+
+    private var mustWritersWait: Bool {
+        background.isCatchingUp || background.isDraining || background.records != nil
+    }
+
+    private mutating func unlock() {
+        guard let lock = server.keyspace.large.storeLock.take() else { return }
+        server.keyspace.large.free(lock)
+        server.admitLockedOut()
+    }
+
+    /// Says who waits, and who may be answered. It runs no request, since it also follows the commit of a turn.
+    mutating func lockWriters() {
+        if !isBehind { background.isDraining = false }
+        if mustWritersWait { server.keyspace.large.holdsWriters = true }
+        server.committed = background.answered
+        server.isHeld =
+            isBehind && !background.isDraining
+            || isWorking && server.keyspace.mutationBytes > Limits.replicatedTurnBytesMaximum
+
+    }
+
+    /// Whether the next turn has something to do at once.
+    var hasWork: Bool {
+        guard background.job == nil, background.records == nil else { return false }
+        if server.keyspace.large.holdsWriters, !mustWritersWait { return true }
+        return switch background.join {
+        case .applying?: true
+        case .decoding(let job)?: job.isDone && server.background.command == nil
+        case .joining?, nil: !background.inbox.isEmpty && mayReadInbox || isCommitLarge
+        }
+    }
+
+    // MARK: The store
+
+    private var isCommitLarge: Bool {
+        let large = server.keyspace.large.threshold
+        return server.keyspace.large.elements >= large || server.keyspace.mutations.count / 8 >= large
+    }
+
+    /// Commits here, or in a job. True: a job has the store.
+    mutating func commitSoon(at now: Now) -> Bool {
+        guard background.job == nil else { return true }
+        // Under `fsync: always` the job needs the lock, and the records that answers wait for, to itself.
+        guard isCommitLarge, background.records == nil, background.join == nil || settings.fsync != .always
+        else {
+            commit(at: now)
+            server.keyspace.large.batch += 1
+            return false
+        }
+        let mutations = server.takeMutations()
+        if settings.fsync == .always {
+            var lock = KeyLock(holdsReads: true)
+            for mutation in mutations.prefix(Limits.largeElements + 1) { lock.add(mutation.key) }
+            if mutations.count > Limits.largeElements { lock.add(nil) }
+            server.keyspace.large.storeLock = lock
+            for id in server.listed { server.clients[id]?.seen = server.keyspace.large.batch }
+        }
+        lend(for: .commit(mutations), at: now)
+        server.keyspace.large.batch += 1
+        return true
+    }
+
+    private mutating func lend(for work: StoreJob.Work, at now: Now) {
+        let job = StoreJob(work, store, gossip, partSize: partSize, at: now)
+        store.entries.removeAll()
+        (store.log, store.open, store.unsettled) = (DeltaLog(), nil, Unsettled())
+        (background.job, background.answered) = (job, server.keyspace.large.batch - 1)
+        if settings.fsync == .always { background.records = (lastRecord, nil) }
+        server.keyspace.large.jobs.append(job)
+    }
+
+    mutating func takeBack(from job: StoreJob, at now: Now) {
+        swap(&store, &job.store)
+        swap(&gossip, &job.gossip)
+        (background.job, background.isCatchingUp, background.isDraining) = (nil, false, true)
+        var checksums = job.checksums[...]
+        for effect in job.effects {
+            guard case .joined(let delta) = effect else {
+                carryOut([effect], at: now)
+                continue
+            }
+            keep(delta, checksum: checksums.popFirst())
+        }
+        background.records?.last = lastRecord
+        if case .joining? = background.join { background.join = .applying(job.mutations[...]) }
+        server.keyspace.large.free(job)
+    }
+
+    // MARK: Other replicas
+
+    private var partSize: Int { max(server.keyspace.large.threshold / 2, 1) }
+
+    private var mayReadInbox: Bool {
+        !background.inbox.isEmpty && mayJoin
+    }
+
+    private var mayJoin: Bool { !isWorking && server.background.command == nil && !isCommitLarge }
+
+    /// What concerns the gossip: now, or when the store is free for it.
+    mutating func hear(_ input: StateGossip.Input, at now: Now) {
+        if background.inbox.isEmpty, mayJoin { return handle(input, at: now) }
+        if case .message(_, let bytes) = input {
+            // As if it were lost.
+            guard background.inboxBytes < Limits.earlyDeltaBytesMaximum else { return }
+            background.inboxBytes += bytes.count
+        }
+        background.inbox.append(input)
+    }
+
+    mutating func beginJoin(_ deltas: [[UInt8]], from peer: InstanceID) {
+        let job = DecodingJob(deltas, from: peer)
+        background.join = .decoding(job)
+        server.keyspace.large.jobs.append(job)
+    }
+
+    /// All own changes are in the store.
+    private mutating func continueJoin(at now: Now) {
+        switch background.join {
+        case .decoding(let job)? where job.isDone && server.background.command == nil:
+            // Clients that a correction has woken may have changed more.
+            guard server.keyspace.mutations.isEmpty else { return }
+            // Deltas that came early may follow it, with any keys.
+            server.keyspace.large.storeLock = store.early.count > 0 ? KeyLock(keys: nil) : job.lock
+            job.lock = KeyLock()
+            background.join = .joining
+            lend(for: .join(job), at: now)
+        case .applying(var rest)?:
+            var (part, elements) = ([Mutation](), 0)
+            while elements < partSize, let next = rest.popFirst() {
+                part.append(next)
+                if case .insertElements(_, _, let some) = next {
+                    elements += some.count
+                } else {
+                    elements += 1
+                }
+            }
+            server.keyspace.large.storeLock?.holdsReads = true
+            background.join = rest.isEmpty ? nil : .applying(rest)
+            if rest.isEmpty {
+                server.keyspace.large.free((rest, server.keyspace.large.storeLock.take()))
+            }
+            server.apply(part: part, isLast: rest.isEmpty, now: now)
+            if rest.isEmpty { server.admitLockedOut() }
+        default: break
+        }
+    }
+}
+
+extension ReplicatedStore {
+    /// Whether a delta removes many elements, or with `isShared` changes a large collection in any way.
+    func isLarge(_ delta: Delta, from threshold: Int, isShared: Bool) -> Bool {
+        var elements = 0
+        for operation in delta.operations {
+            switch operation.action {
+            case .deleteAll: elements += footprint / Limits.largeElementBytes
+            case .delete, .expire: elements += (entries[operation.key]?.footprint ?? 0) / 64
+            default: if isShared, (entries[operation.key]?.footprint ?? 0) / 64 >= threshold { return true }
+            }
+        }
+        return elements >= threshold
+    }
+}

@@ -1,0 +1,36 @@
+import Primitives
+import ReplicatedState
+import Transport
+
+/// A thread that runs a state's background jobs, one after the other.
+///
+/// `@unchecked Sendable`: `queue` is touched under `lock` only.
+final class StateWorker: @unchecked Sendable {
+    private let lock = ThreadLock()
+    private var queue: [BackgroundJob] = []
+
+    /// - Parameter deliver: called on the worker's thread with each job that has run.
+    init(named name: String, deliver: @escaping @Sendable (BackgroundJob) -> Void) throws(SystemError) {
+        try startThread(named: name, stackBytes: 1 << 20) {
+            while true {
+                let job = self.next()
+                job.run()
+                deliver(job)
+            }
+        }
+    }
+
+    func perform(_ job: BackgroundJob) {
+        lock.withLock {
+            queue.append(job)
+            lock.notify()
+        }
+    }
+
+    private func next() -> BackgroundJob {
+        lock.lock()
+        defer { lock.unlock() }
+        while queue.isEmpty { lock.wait() }
+        return queue.removeFirst()
+    }
+}
