@@ -130,7 +130,10 @@ final class StreamObject {
         let place = place(of: id)
         guard place < count, self[place].id == id else { return false }
         footprint &-= self[place].footprint
-        if place == 0 {
+        if place <= count / 2 {
+            // Consumers delete near the front of a long stream: the shorter side moves.
+            for index in (start..<start + place).reversed() { entries.swapAt(index, index + 1) }
+            entries[start] = Entry(id: id, words: [])
             start += 1
             if start > 64, start > entries.count / 2 {
                 entries.removeFirst(start)
