@@ -60,6 +60,6 @@ enum ReplicaNotes {
         | beside such a replica | |
         | --- | --- |
         | `eventual` | It stores the groups and passes them on, and shows them once it is upgraded. Until then its `MESH.DIGEST` differs, its subscribers hear `xadd` or `xdel` when a group changes or entries are removed, and a `RENAME`, `COPY` or `MOVE` sent to it leaves the groups behind. |
-        | `strong` | `XGROUP CREATE` is refused, and `entries-added` doesn't count removed entries. One that joins a state with groups ends with `update mesh`. |
+        | `strong` | `XGROUP CREATE` is refused, and `entries-added` doesn't count removed entries. One that joins a state with groups stops serving it, and its log says `update mesh`. |
         """
 }

@@ -57,6 +57,24 @@ struct ReplicaConsumerTests {
         for (question, answer) in table.found { #expect(stage.ask(stage.replicas[0], question) == answer) }
     }
 
+    @Test("a cut that outlasts the log loses no entry either")
+    func wholeState() {
+        let stage = ReplicaStage()
+        stage.play(
+            Self.made
+                + "part; a XADD s 1 f a; wait 5; b XADD s 1 f b; a XADD s 3 f c; a \(Self.read); a XACK s g 3"
+        )
+        // After a start from its snapshot the replica has no deltas to send, and sends its whole state.
+        stage.play("b BGSAVE; wait 300")
+        stage.replicas[1].settle()
+        stage.replicas[1].restart()
+        stage.replicas[1].settle()
+        stage.play("meet; meet")
+        stage.expectEqual()
+        #expect(stage.replicas[0].statistics.reconciliations > 0)
+        #expect(stage.ask(stage.replicas[0], Self.read) == "s 1-0 f b 1-1 f a")
+    }
+
     @Test("with cuts and restarts no entry is lost, and no acknowledgement", arguments: 0..<UInt64(6))
     func workers(seed: UInt64) {
         let stage = ReplicaStage()

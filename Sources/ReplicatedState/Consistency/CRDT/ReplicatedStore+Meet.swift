@@ -158,6 +158,15 @@ extension ReplicatedStore {
         amendments[key] = .moves(moved + [(id, own.value)])
     }
 
+    /// As `noteEntry`, of a whole stream that was merged.
+    mutating func noteEntries(of key: ByteString) {
+        var ids: [ByteString] = []
+        for (id, cell) in entries[key]?.contents.entries.cells ?? [:] where id.count == 16 {
+            if case .many = cell { ids.append(id) }
+        }
+        for id in ids.sorted() { noteEntry(id, of: key) }
+    }
+
     /// Something that adds up comes to what was written anew.
     private mutating func noteAnew(_ change: Change) {
         guard let contents = entries[change.operation.key]?.contents else { return }

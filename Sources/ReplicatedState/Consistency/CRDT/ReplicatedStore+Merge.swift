@@ -122,6 +122,7 @@ extension ReplicatedStore {
         entries[key] = entry.isEmpty ? nil : entry
         if let time { noteRest(of: key, until: time) }
         if !entry.isPlain { noteAnew(key) }
+        if entry.kind == .stream { noteEntries(of: key) }
         if !entry.isPlain, entry.contents.isUnsettled { unsettled.insert(key) }
         guard hash(of: entry, key) != before else { return }
         if wasShown { mutations.append(.delete(key)) }
