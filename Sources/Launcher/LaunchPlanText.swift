@@ -24,7 +24,7 @@ extension LaunchPlan {
             "address     "
                 + (ownAddress.v6 == nil
                     ? "the trust domain, made by the first launch, decides" : ownAddress.text),
-            "folders     \(paths.runtime), \(paths.state), \(paths.config), \(paths.cache)",
+            "directories     \(paths.runtime), \(paths.state), \(paths.config), \(paths.cache)",
             "sidecar     \(sidecar)",
             "namespace A ids \(LaunchPlan.line(identity.users)) groups \(LaunchPlan.line(identity.groups))",
             "namespace B ids \(LaunchPlan.line(identity.innerUsers)) "

@@ -193,8 +193,8 @@ struct LaunchPreparation {
         }
         let folder = configuration.image.folder
         if !folder.isEmpty {
-            try checked(chdir(folder), "can't begin in the folder \(folder)") { _ in
-                "make it, or name another by folder"
+            try checked(chdir(folder), "can't begin in the directory \(folder)") { _ in
+                "make it, or name another by the key `folder`"
             }
         }
         let path = configuration.image.environment.last { $0.hasPrefix("PATH=") }
@@ -213,7 +213,7 @@ struct LaunchPreparation {
         for name in ["MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR", "MESH_CACHE_DIR"] {
             guard let folder = Folders.environment(name), !folder.hasPrefix("/") else { continue }
             throw LaunchFailure(
-                "\(name) is \(folder), which isn't a whole path", fix: "name the folder from / on")
+                "\(name) is \(folder), which isn't a whole path", fix: "name the directory from / on")
         }
     }
 
@@ -309,7 +309,7 @@ extension LaunchPlan {
             }
             if let inside = notify?.inside, !masks.hides(inside), inside != notify?.relay {
                 throw LaunchFailure(
-                    "the runtime folder \(paths.runtime) is too long for the socket that stands in for NOTIFY_SOCKET",
+                    "the runtime directory \(paths.runtime) is too long for the socket that stands in for NOTIFY_SOCKET",
                     fix: "name a shorter one in MESH_RUNTIME_DIR")
             }
             addNameFiles()

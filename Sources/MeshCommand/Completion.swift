@@ -5,7 +5,7 @@ struct Completion: ParsableCommand {
         abstract: "Print a shell's completion of this command.",
         discussion: """
             bash: mesh completion bash > ~/.local/share/bash-completion/completions/mesh
-            zsh:  mesh completion zsh > a folder of $fpath, as _mesh
+            zsh:  mesh completion zsh > a directory of $fpath, as _mesh
             fish: mesh completion fish > ~/.config/fish/completions/mesh.fish
             With --launch it is that of mesh-launch, for a file beside it: mesh-launch, _mesh-launch, mesh-launch.fish.
 

@@ -4,14 +4,14 @@ import SidecarProtocol
 
 struct Reload: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Take over what changed in a workload's config file, while it runs.",
+        abstract: "Apply a changed config file to a running workload.",
         discussion: """
-            serves, accepts, calls, egress, records and otlp become what the file says, also where it leaves them \
-            out, and what the flags of mesh-launch added to it; flows that are no longer allowed end at once, the \
-            others go on. Keys that only a new start can change are kept where the file doesn't name them, and \
-            refused where it names another value.
+            Sets serves, accepts, calls, egress, records and otlp from the file and the flags \
+            of mesh-launch; a missing key gets its default. Flows that are no longer allowed end at once, and \
+            the others continue. Keys that need a restart keep their values if the file omits \
+            them, and are refused if it changes them.
 
-            Exit codes: 0 taken over; 1 refused, and the old configuration stays; 2 the file is wrong, and \
+            Exit codes: 0 applied; 1 refused, and the old configuration stays; 2 the file is wrong, and \
             the old configuration stays.
             """)
 
@@ -23,7 +23,7 @@ struct Reload: Verb {
 
     @Option(
         name: .customLong("config"),
-        help: "The config file; the one that the workload was started with, without it.",
+        help: "The config file; by default the one that the workload was started with.",
         completion: .file(extensions: ["yaml", "yml"]))
     var file: String?
 
@@ -49,7 +49,7 @@ struct Reload: Verb {
                 let reason = answer.text.isEmpty ? "status \(answer.status)" : answer.text
                 outcomes.fail(
                     instance, "refused the configuration: \(reason)",
-                    fix: "the old one stays; correct the file, or start the workload anew")
+                    fix: "the old one stays; correct the file, or restart the workload")
             case .failure(let failure):
                 outcomes.fail(
                     instance, failure.description, fix: "the old configuration stays; see mesh status")
@@ -78,7 +78,7 @@ struct Reload: Verb {
         if !workload.hasPrefix("/"), path.hasPrefix(options.place.paths.keptFolder + "/") {
             let name = try WorkloadName(argument: instance.workload)
             throw Complaint(
-                "\(instance.workload) is kept by mesh apply",
+                "\(instance.workload) is managed by mesh apply",
                 fix: "use mesh apply \(Wish.kept(name, in: options.place.paths)?.source ?? "FILE")")
         }
         let compiled = try ConfigurationSource.compile(path, domain.trustDomain)
@@ -115,7 +115,7 @@ struct Reload: Verb {
         }
         guard path.hasPrefix("/") else {
             throw Complaint(
-                "the config file of \(instance.workload), \(path), lies relative to a folder that isn't known",
+                "the config file of \(instance.workload), \(path), is relative to a directory that isn't known",
                 fix: "give it by --config FILE")
         }
         return path

@@ -4,9 +4,9 @@ import SidecarProtocol
 
 struct Status: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Show the workloads that run here, and how they are.",
+        abstract: "Show this host's running workloads and their state.",
         discussion: """
-            Of a strong state that doesn't answer it says why, and what to do. A workload that doesn't run here is looked for on \
+            If a strong state doesn't answer, it prints the reason and the fix. A workload that doesn't run here is looked for on \
             the other hosts of the domain.
 
             Exit codes: 0 all that run are ready; 1 one isn't, doesn't answer, or none has the name given.
@@ -123,7 +123,7 @@ struct Status: Verb {
         }
         let egress = report["egress"].list.compactMap(\.text)
         if !egress.isEmpty { facts.add(["may go out to", egress.joined(separator: ", ")]) }
-        facts.add(["folder", instance.folder])
+        facts.add(["directory", instance.folder])
         // Facts have no titles: what remains of their line is its end.
         return facts.text + published(report["published"].list) + channels(report)
             + calls(report["calls"].list) + instances(report["calls"].list) + peers(report["peers"].list)
@@ -141,7 +141,7 @@ struct Status: Verb {
                 entry["errno"].integer.map { errorText(Int32(clamping: $0)) } ?? entry["rule"].text ?? "?"
             table.add([
                 "\(address):\(entry["port"].integer ?? 0)/\(name)", "\(callee)\(entry["to"].integer ?? 0)",
-                from.isEmpty ? "everybody who reaches this host" : from,
+                from.isEmpty ? "any client that reaches this host" : from,
                 entry["open"].bool == true ? "open" : "closed: \(why)",
                 "\(entry["clients"].integer ?? 0)",
             ])

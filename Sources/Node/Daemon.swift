@@ -50,7 +50,7 @@ enum Daemon {
             "mesh-node", level: .info, rotating: isForeground ? nil : paths.nodeLog)
         logger.info("node \(getpid()) serves \(paths.nodeFolder)")
         for failure in Confinement.enterAsNode() {
-            logger.critical("less well closed in than it should be: can't \(failure)")
+            logger.critical("less confined than it should be: can't \(failure)")
         }
 
         let eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()

@@ -36,9 +36,9 @@ package struct Gossip: Sendable {
     }
 
     package enum Fault: String, Sendable {
-        case withholds = "it doesn't send what it says it has"
-        case junk = "it sends what isn't genuine"
-        case floods = "it says more than anybody needs"
+        case withholds = "it withholds updates that it has offered"
+        case junk = "it sends forged updates"
+        case floods = "it sends too much"
     }
 
     struct Peer: Sendable {

@@ -184,7 +184,7 @@ extension HostSheet {
 
     package init(canonical bytes: [UInt8]) throws(VersionedFields.Refusal) {
         let fields = try VersionedFields(
-            canonical: bytes, of: "host sheet", keys: Key.host...Key.refusals,
+            canonical: bytes, of: "host status", keys: Key.host...Key.refusals,
             later: Details.keys.union([Key.counts, Key.setbacks])
         ).known
         do throws(CBORError) { try self.init(fields) } catch { throw .malformed(error) }

@@ -80,7 +80,7 @@ package enum RunnerProgram {
     static func ownPath() throws(RunnerFailure) -> String {
         var buffer = [UInt8](repeating: 0, count: Int(PATH_MAX))
         let count = readlink("/proc/self/exe", &buffer, buffer.count)
-        guard count > 0 else { throw RunnerFailure("can't tell where mesh-runner lies", code: errno) }
+        guard count > 0 else { throw RunnerFailure("can't find the path of mesh-runner", code: errno) }
         return String(decoding: buffer[..<count], as: UTF8.self)
     }
 

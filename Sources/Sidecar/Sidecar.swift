@@ -41,7 +41,7 @@ package enum Sidecar {
             driver.counters.descriptorsMaximum = descriptors
             driver.counters.confinementFailures = failures.count
             for failure in failures {
-                driver.logger.critical("less well closed in than it should be: can't \(failure)")
+                driver.logger.critical("less confined than it should be: can't \(failure)")
             }
             driver.socketEvents = events
             let bound = NIOLoopBound(driver, eventLoop: loop)

@@ -94,7 +94,8 @@ package enum GroupFile {
             group = UInt64(first, radix: 16)
             guard words.count == 2, group != nil else {
                 throw StateFolderError(
-                    "\(path) isn't as mesh has written it: restore it, or move the folder away", code: EINVAL)
+                    "\(path) isn't as mesh has written it: restore it, or move the directory away",
+                    code: EINVAL)
             }
         }
         let (beginning, line) = decide(group, words.last ?? nobody)

@@ -192,7 +192,7 @@ struct PolicyNodeTests {
         let said = try hand(node, second.encoded, as: second.head)
         #expect(said.contains(.policy(.head(first.head))) && said.contains(.policy(.head(second.head))))
         #expect(eventually { FileManager.default.contents(atPath: paths.rivalPolicyFile) != nil })
-        #expect(node.log.contains("two policies of one epoch stand against each other"))
+        #expect(node.log.contains("two policies of one epoch conflict"))
         let plain = try domain.policy(2)
         #expect(try refusal(hand(node, plain.encoded, as: plain.head))?.contains("settle") == true)
 

@@ -4,10 +4,13 @@ import Foundation
 /// are left are the program's own. Lines stay where they were.
 struct SwiftCode {
     let lines: [String]
+    /// The text of each string literal, with a tab for each escape and interpolation.
+    let literals: [String]
 
     init(_ source: String) {
         var scanner = Scanner(source)
         scanner.scanCode(until: nil)
+        literals = scanner.literals
         lines = String(decoding: scanner.output, as: UTF8.self).components(separatedBy: "\n")
     }
 
@@ -106,6 +109,7 @@ private struct Scanner {
     private let source: [UInt8]
     private var position = 0
     private(set) var output: [UInt8] = []
+    private(set) var literals: [String] = []
 
     init(_ text: String) { source = Array(text.utf8) }
 
@@ -170,9 +174,12 @@ private struct Scanner {
         skip(hashes)
         let quotes = starts("\"\"\"") ? 3 : 1
         skip(quotes)
+        var text: [UInt8] = []
+        defer { literals.append(String(decoding: text, as: UTF8.self)) }
         while position < source.count {
             if source[position] == UInt8(ascii: "\\"), followed(by: UInt8(ascii: "#"), times: hashes, at: 1) {
                 skip(1 + hashes)
+                text.append(9)
                 if starts("(") {
                     skip()
                     let kept = output.count
@@ -188,6 +195,7 @@ private struct Scanner {
             } else if quotes == 1, source[position] == 10 {
                 return
             } else {
+                text.append(source[position])
                 skip()
             }
         }

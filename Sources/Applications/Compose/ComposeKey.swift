@@ -22,13 +22,13 @@ package struct ComposeKey: Sendable {
             case .networks:
                 "each program has a network of its own, where names lead to others, and names outside are looked up as "
                     + "its host does"
-            case .terminals: "what is kept has no terminal; mesh exec -it gives one"
+            case .terminals: "a managed workload has no terminal; mesh exec -it gives one"
             case .development: "files aren't watched; mesh apply takes changes over"
-            case .updates: "a service that was changed is started anew at once"
-            case .kernel: "the kernel's settings are the host's, and what a program may do is mesh's to say"
-            case .pauses: "it starts again after 0.1 s, then ever later, up to a minute"
+            case .updates: "a service that was changed is restarted at once"
+            case .kernel: "the kernel's settings are the host's, and mesh decides which rights a program has"
+            case .pauses: "it starts again after 0.1 s, then after growing delays of up to a minute"
             case .mounts: "mounts are linked to the host's in the usual way"
-            case .spreading: "hosts are chosen by what they have free"
+            case .spreading: "hosts are chosen by their free capacity"
             }
         }
     }

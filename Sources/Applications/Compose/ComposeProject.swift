@@ -206,7 +206,7 @@ private struct Loader {
             }
             for name in missed where missing[name] == nil {
                 missing[name] = value.note(
-                    "the variable \(name) isn't set, and nothing stands in its place",
+                    "the variable \(name) isn't set, and has no default",
                     fix: "write \(name)=… into .env beside the file, or $$ for a plain $")
             }
             // What a variable holds is a text, however it looks.

@@ -35,7 +35,7 @@ extension ComposeService {
         let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
         guard parts.count <= 3, parts.allSatisfy({ !$0.isEmpty }) else {
             throw item.note(
-                "the volume \"\(text)\" isn't SOURCE:TARGET", fix: "write NAME:/FOLDER or ./FOLDER:/FOLDER")
+                "the volume \"\(text)\" isn't SOURCE:TARGET", fix: "write NAME:/DIR or ./DIR:/DIR")
         }
         guard parts.count > 1 else { return try mount(.named(nameless(text)), at: text, item) }
         var isReadOnly = false
@@ -61,7 +61,7 @@ extension ComposeService {
 
     private mutating func readLong(_ item: ComposeValue) throws(FileNote) {
         guard let target = try item["target"]?.string("target") else {
-            throw item.note("a volume has no target", fix: "add target: /FOLDER")
+            throw item.note("a volume has no target", fix: "add target: /DIR")
         }
         let isReadOnly = try item["read_only"]?.flag("read_only") ?? false
         let source = try item["source"]?.string("source")
@@ -70,7 +70,7 @@ extension ComposeService {
             let place = try source.map { (name) throws(FileNote) in try named(name, item) }
             try mount(place ?? .named(nameless(target)), at: target, isReadOnly: isReadOnly, item)
         case "bind":
-            guard let source else { throw item.note("a bind has no source", fix: "add source: /FOLDER") }
+            guard let source else { throw item.note("a bind has no source", fix: "add source: /DIR") }
             let path = item.source.whole(source, home: surroundings.home)
             let isMade =
                 try item["bind"]?["create_host_path"]?.flag("create_host_path") ?? !ComposeService.isFile(
@@ -105,8 +105,8 @@ extension ComposeService {
             throw item.note(
                 "the volume \(name) isn't below volumes:",
                 fix: name.contains("/")
-                    ? "write ./\(name) for a folder"
-                    : "add \"\(name):\" there, or write ./\(name) for a folder")
+                    ? "write ./\(name) for a directory"
+                    : "add \"\(name):\" there, or write ./\(name) for a directory")
         }
         let value = entry.value
         var source = Volume.Source.named(
@@ -117,7 +117,7 @@ extension ComposeService {
         guard driver == "local" || driver.isEmpty else {
             throw value.note(
                 "the volume \(name) wants the driver \(driver), which isn't here",
-                fix: "mount it on the host, and write its folder in place of the volume")
+                fix: "mount it on the host, and write its directory in place of the volume")
         }
         let options = value["driver_opts"]
         // Variables that aren't set leave empty texts.
@@ -135,7 +135,7 @@ extension ComposeService {
         } else {
             throw value.note(
                 "the volume \(name) is a mount of the type \(type), which only the host can make",
-                fix: "mount it there, and write its folder in place of the volume")
+                fix: "mount it there, and write its directory in place of the volume")
         }
         return source
     }

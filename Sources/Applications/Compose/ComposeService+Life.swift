@@ -92,7 +92,7 @@ extension ComposeService {
         // Without quotes, `no` is a truth value to some writers of YAML.
         var text = try value.string("restart")
         if text.lowercased().hasPrefix("on-failure:") {
-            tell(.otherwise("it is tried again for ever, ever more seldom"))
+            tell(.otherwise("it is retried indefinitely with growing delays"))
             text = "on-failure"
         }
         guard !text.isEmpty else { return }
@@ -115,7 +115,7 @@ extension ComposeService {
     mutating func readLogging(_ value: ComposeValue) throws(FileNote) {
         let driver = try value["driver"]?.string("driver") ?? "json-file"
         guard ["json-file", "local", "journald", ""].contains(driver) else {
-            return tell(.otherwise("mesh logs has what it says, and \(driver) gets none of it"))
+            return tell(.otherwise("mesh logs has its output, and \(driver) gets none of it"))
         }
         guard let size = value["options"]?["max-size"]?.text else { return }
         let files = value["options"]?["max-file"]?.text.map { ",keep=\($0)" } ?? ""

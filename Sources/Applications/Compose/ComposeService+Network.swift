@@ -51,7 +51,7 @@ extension ComposeService {
         case "host":
             throw value.note(
                 "a service has a network of its own, and not the host's",
-                fix: "name its ports by ports:; what it calls on the local network it reaches anyway")
+                fix: "name its ports by ports:; it can call the local network anyway")
         default:
             throw value.note(
                 "network_mode \(text) isn't known", fix: "take it out, and name networks: [NAME]")

@@ -117,9 +117,9 @@ package struct ComposeService {
         case "never": workload.pulling = .never
         case "build": workload.pulling = .builds
         case "missing", "if_not_present": break
-        case "daily", "weekly": tell(.otherwise("it is fetched once; mesh apply --pull fetches it anew"))
+        case "daily", "weekly": tell(.otherwise("it is fetched once; mesh apply --pull fetches it again"))
         case let text where text.hasPrefix("every_"):
-            tell(.otherwise("it is fetched once; mesh apply --pull fetches it anew"))
+            tell(.otherwise("it is fetched once; mesh apply --pull fetches it again"))
         case let text:
             throw value.note(
                 "pull_policy \"\(text)\" isn't known", fix: "write always, missing, never or build")

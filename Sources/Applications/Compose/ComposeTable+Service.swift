@@ -37,7 +37,7 @@ extension ComposeKey {
         ComposeKey("init", .asWritten, "there is one in any case"),
         ComposeKey(
             "x-mesh", .asWritten,
-            "keys of [a workload's own file](CONFIGURATION.md), which stand in place of what follows from the others",
+            "keys of [a workload's own file](CONFIGURATION.md), which override the values derived from the other keys",
             read: { (service, value) throws(FileNote) in try service.readOwn(value) }),
         ComposeKey(
             "provider", .refused("nothing but programs is run", fix: "start it by hand, and name its address")
@@ -74,7 +74,7 @@ extension ComposeKey {
     /// What lies in its tree.
     private static let files: [ComposeKey] = [
         ComposeKey(
-            "volumes", .asWritten, "a folder of the host's that is missing is made, but no file",
+            "volumes", .asWritten, "a directory of the host's that is missing is made, but no file",
             .keys(
                 mount + [
                     ComposeKey("type", .asWritten, "`volume`, `bind` and `tmpfs`"), ComposeKey("read_only"),
@@ -95,7 +95,8 @@ extension ComposeKey {
                             ComposeKey(
                                 "subpath",
                                 .refused(
-                                    "a volume is mounted whole", fix: "give that folder a volume of its own")),
+                                    "a volume is mounted whole",
+                                    fix: "give that directory a volume of its own")),
                         ])),
                     ComposeKey(
                         "tmpfs", .asWritten, "",
@@ -103,7 +104,7 @@ extension ComposeKey {
                     ComposeKey(
                         "image",
                         .refused(
-                            "an image can't lie in another one's files",
+                            "an image can't be mounted in another one",
                             fix: "copy what you need into a volume")),
                 ]), read: { (service, value) throws(FileNote) in try service.readVolumes(value) }),
         ComposeKey(
@@ -120,7 +121,7 @@ extension ComposeKey {
             "secrets", .asWritten, "files that are only read",
             .keys(granted), read: { (service, value) throws(FileNote) in try service.readSecrets(value) }),
         ComposeKey(
-            "configs", .asWritten, "as `secrets`; a changed one of either starts the service anew",
+            "configs", .asWritten, "as `secrets`; a changed one of either restarts the service",
             .keys(granted),
             read: { (service, value) throws(FileNote) in try service.readConfigs(value) }),
         ComposeKey("storage_opt", .withoutEffect(.limits)),
@@ -188,7 +189,7 @@ extension ComposeKey {
             "stop_grace_period",
             read: { (service, value) throws(FileNote) in try service.readPatience(value) }),
         ComposeKey(
-            "logging", .asWritten, "`mesh logs` has what a service says",
+            "logging", .asWritten, "`mesh logs` has a service's output",
             .keys([ComposeKey("driver"), ComposeKey("options")]),
             read: { (service, value) throws(FileNote) in try service.readLogging(value) }),
         ComposeKey(
@@ -215,7 +216,7 @@ extension ComposeKey {
             "deploy", .asWritten, "", .keys(deploy),
             read: { (service, value) throws(FileNote) in try service.readDeploy(value) }),
         ComposeKey(
-            "mem_reservation", .asWritten, "reckoned with when a host is chosen",
+            "mem_reservation", .asWritten, "counted when a host is chosen",
             read: { (service, value) throws(FileNote) in try service.readReservedMemory(value) }),
     ]
 
@@ -249,7 +250,7 @@ extension ComposeKey {
                     "limits", .asWritten, "",
                     .keys([ComposeKey("cpus"), ComposeKey("memory"), ComposeKey("pids")])),
                 ComposeKey(
-                    "reservations", .asWritten, "reckoned with when a host is chosen",
+                    "reservations", .asWritten, "counted when a host is chosen",
                     .keys([
                         ComposeKey("cpus"), ComposeKey("memory"), ComposeKey("generic_resources", noDevices),
                         ComposeKey("devices", .asWritten, "as `gpus`", .keys(deviceRequest)),
@@ -268,7 +269,7 @@ extension ComposeKey {
     /// What it may do.
     private static let rights: [ComposeKey] = [
         ComposeKey(
-            "mem_limit", .asWritten, "who wants more is ended, and `mesh ps` says so",
+            "mem_limit", .asWritten, "a program that exceeds it is killed, and `mesh ps` says so",
             read: { (service, value) throws(FileNote) in try service.readLimit(value, of: "memory") }),
         ComposeKey(
             "cpus",

@@ -6,7 +6,7 @@ extension ComposeKey {
         ComposeKey("version", .withoutEffect(.notes)),
         ComposeKey(
             "name", .asWritten,
-            "the namespace of all its workloads; without it, the folder's name. `COMPOSE_PROJECT_NAME` stands before it"
+            "the namespace of all its workloads; without it, the directory's name. `COMPOSE_PROJECT_NAME` overrides it"
         ),
         ComposeKey(
             "include", .asWritten, "",
@@ -16,7 +16,7 @@ extension ComposeKey {
             "networks", .asWritten,
             "services that share one may call each other, and no others. [Several projects](IMAGES.md#shared-networks) share one "
                 + "by `external` or `name`", .named(network)),
-        ComposeKey("volumes", .asWritten, "folders that mesh keeps for the project", .named(volume)),
+        ComposeKey("volumes", .asWritten, "directories that mesh keeps for the project", .named(volume)),
         ComposeKey("secrets", .asWritten, "", .named(secret)),
         ComposeKey("configs", .asWritten, "", .named(config)),
         ComposeKey(
@@ -43,7 +43,7 @@ extension ComposeKey {
             "external", .asWritten, "the project's volume of that name, which `mesh volume restore` can fill",
             .keys([ComposeKey("name")])),
         ComposeKey("driver", .asWritten, "`local` alone"),
-        ComposeKey("driver_opts", .asWritten, "folders of the host's (`o: bind`) and `tmpfs`"), labels,
+        ComposeKey("driver_opts", .asWritten, "directories of the host's (`o: bind`) and `tmpfs`"), labels,
     ]
 
     private static let secret: [ComposeKey] = [

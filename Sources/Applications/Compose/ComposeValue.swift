@@ -161,7 +161,7 @@ package final class ComposeValue: Sendable {
     func entry(joint: String?) throws(FileNote) -> String {
         if let text { return text }
         guard case .mapping(let entries) = content, entries.count == 1, let name = entries.first?.key else {
-            throw note("\(spelling) stands in a list of texts", fix: "write one text behind each dash")
+            throw note("\(spelling) is in a list of strings", fix: "write one text behind each dash")
         }
         let isAlone = entries[0].value.isNull
         let fix =

@@ -46,7 +46,7 @@ package enum DotEnv {
                     missed(
                         FileNote(
                             line,
-                            "\(name) names the variable \(word), which isn't set, and nothing stands in its place",
+                            "\(name) names the variable \(word), which isn't set, and has no default",
                             fix: "write $$ for a plain $"))
                 }
             }

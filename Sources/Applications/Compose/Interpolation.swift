@@ -20,7 +20,7 @@ struct Interpolation {
     private func expand(_ bytes: ArraySlice<UInt8>, depth: Int) throws(ConfigurationError) -> [UInt8] {
         guard depth <= Limits.composeNestingMaximum else {
             throw ConfigurationError(
-                "variables stand in each other too deeply", fix: "write the value itself")
+                "variables are nested too deeply", fix: "write the value itself")
         }
         var out: [UInt8] = []
         var rest = bytes

@@ -92,7 +92,7 @@ struct IngressSites {
                 fields += words.map { ("from", $0) }
             } else if IngressSites.guards.contains(where: { name.firstRange(of: $0) != nil }) {
                 throw entry.value.note(
-                    "\(entry.key) may keep strangers out, and mesh doesn't follow it",
+                    "\(entry.key) may restrict access, and mesh doesn't implement it",
                     fix:
                         "remove it, and write mesh/site-password, mesh/site-login or mesh/site-from if need be"
                 )

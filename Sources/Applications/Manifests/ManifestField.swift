@@ -61,7 +61,7 @@ extension ManifestField {
             return .refused(what, fix: "did you mean \(near)?")
         }
         if let place = place(of: entry.key, in: whole) {
-            return .refused(what, fix: "it stands in \(place): check how far it is indented")
+            return .refused(what, fix: "it belongs in \(place): check its indentation")
         }
         return .refused(what, fix: "take it out, or correct apiVersion if another version has it")
     }

@@ -73,7 +73,7 @@ struct ManifestInstances {
         range.most = UInt64(try object.spec?["maxReplicas"]?.integer("maxReplicas") ?? 0)
         guard (1...range.most).contains(range.least), range.most <= Limits.instancesMaximum else {
             throw (object.spec?["maxReplicas"] ?? object.value).note(
-                "\(range.least) to \(range.most) instances can't be had",
+                "\(range.least) to \(range.most) instances aren't possible",
                 fix: "write minReplicas: 1 or more, and maxReplicas: \(Limits.instancesMaximum) at most")
         }
         try readBehavior(object, &range)
@@ -139,7 +139,7 @@ struct ManifestInstances {
         }
         guard let amount = measure["target"]?["averageValue"] ?? measure["targetAverageValue"] else {
             throw measure.note(
-                "the metric \(name) has no aim",
+                "the metric \(name) has no target",
                 fix: "add target: {type: Utilization, averageUtilization: 70}")
         }
         let number = try amount.quantity("averageValue") * (name == "cpu" ? 1_000 : 1)
@@ -195,7 +195,7 @@ struct ManifestInstances {
         }
         let (least, missing) = (object.spec?["minAvailable"], object.spec?["maxUnavailable"])
         if let least, missing != nil {
-            throw least.note("minAvailable and maxUnavailable stand side by side", fix: "keep one of them")
+            throw least.note("minAvailable and maxUnavailable are both set", fix: "keep one of them")
         }
         guard let value = least ?? missing else {
             throw object.value.note("the budget says no number", fix: "add maxUnavailable: 1")
@@ -234,7 +234,7 @@ extension ManifestField {
         let rules: [ManifestField] = [
             ManifestField(
                 "stabilizationWindowSeconds", .asWritten,
-                "300 where nothing is said for `scaleDown`, and else 0"),
+                "300 by default for `scaleDown`, and else 0"),
             ManifestField("selectPolicy", .asWritten, "`Disabled`; else it has no effect"),
             ManifestField(
                 "policies",
@@ -270,6 +270,7 @@ extension ManifestField {
             "selector", .asWritten, "by the labels of all objects in the files",
             .fields(all("matchLabels", "matchExpressions"))),
         ManifestField("minAvailable"), ManifestField("maxUnavailable"),
-        ManifestField("unhealthyPodEvictionPolicy", .otherwise("what isn't ready may always be moved")),
+        ManifestField(
+            "unhealthyPodEvictionPolicy", .otherwise("an instance that isn't ready may always be moved")),
     ]
 }

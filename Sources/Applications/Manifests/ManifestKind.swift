@@ -86,7 +86,7 @@ package enum ManifestKind: String, Sendable, CaseIterable {
         switch kind {
         case "Kustomization":
             return .refused(
-                "a Kustomization is a recipe for manifests", fix: "apply what kubectl kustomize prints")
+                "a Kustomization is a recipe for manifests", fix: "apply the output of kubectl kustomize")
         case "CustomResourceDefinition":
             return .refused("no API server is here that could learn new kinds", fix: "take it out")
         case "Endpoints", "EndpointSlice":
@@ -103,6 +103,6 @@ package enum ManifestKind: String, Sendable, CaseIterable {
             isOwn
                 ? "the kind \(kind) isn't known here"
                 : "\(kind) is a custom resource of \(version.prefix { $0 != "/" }), whose operator isn't here",
-            fix: "take it out, and write what its operator would make of it: a Deployment, a Secret")
+            fix: "take it out, and write the objects that its operator would make: a Deployment, a Secret")
     }
 }

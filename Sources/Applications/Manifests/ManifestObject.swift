@@ -66,7 +66,7 @@ package struct ManifestObjects: Sendable {
         }
         guard let word = value["kind"]?.text else {
             return refuse(
-                value, "document", "the document has no kind", "add kind: Deployment, or what else it is")
+                value, "document", "the document has no kind", "add its kind, such as kind: Deployment")
         }
         if word == "List" || word.hasSuffix("List") && value["items"] != nil {
             guard depth < Limits.manifestListsMaximum else {
@@ -100,7 +100,7 @@ package struct ManifestObjects: Sendable {
             return tell(
                 value, line, object.title,
                 .refused(
-                    "\(object.title) stands in \(twin.value.source.path), line \(twin.line), too",
+                    "\(object.title) is also in \(twin.value.source.path), line \(twin.line)",
                     fix: "keep one of them, or give them other names"))
         }
         switch kind.reading(of: version) {

@@ -12,11 +12,12 @@ extension ManifestField {
     static let pod: [ManifestField] =
         [
             ManifestField(
-                "securityContext", .asWritten, "what a container says itself stands before it",
+                "securityContext", .asWritten, "a container's own setting overrides it",
                 .fields(
                     identity + [
                         ManifestField(
-                            "fsGroup", .otherwise("a new volume belongs to whom its folder in the image does")
+                            "fsGroup",
+                            .otherwise("a new volume has the same owner as its directory in the image")
                         ),
                         ManifestField("fsGroupChangePolicy", .withoutEffect(.mounts)),
                         ManifestField(
@@ -101,16 +102,16 @@ extension ManifestField {
 
     private static let affinity: [ManifestField] = [
         ManifestField(
-            "nodeAffinity", .asWritten, "what is required, by `In` with one value and by `NotIn`",
+            "nodeAffinity", .asWritten, "required terms with `In` with one value and by `NotIn`",
             .fields([
                 ManifestField("requiredDuringSchedulingIgnoredDuringExecution"),
                 ManifestField("preferredDuringSchedulingIgnoredDuringExecution", .withoutEffect(.spreading)),
             ])
         ) { (pod, value) throws(FileNote) in try pod.readNodeAffinity(value) },
-        ManifestField("podAffinity", .otherwise("hosts are chosen by what they have free")),
+        ManifestField("podAffinity", .otherwise("hosts are chosen by their free capacity")),
         ManifestField(
             "podAntiAffinity",
-            .otherwise("hosts are chosen by what they have free, and instances may share one")),
+            .otherwise("hosts are chosen by their free capacity, and instances may share one")),
     ]
 
     // MARK: Volumes
@@ -125,7 +126,7 @@ extension ManifestField {
             ManifestField("name"),
             ManifestField(
                 "emptyDir", .asWritten,
-                "on the disk, for as long as the instance stays on its host with the same images, commands and variables; each `subPath` is a folder of its own",
+                "on the disk, for as long as the instance stays on its host with the same images, commands and variables; each `subPath` is a directory of its own",
                 .fields(all("medium", "sizeLimit"))),
             ManifestField("hostPath", .asWritten, "", .fields(all("path", "type"))),
             ManifestField(
@@ -140,7 +141,7 @@ extension ManifestField {
             ManifestField("ephemeral", .otherwise("it is an emptyDir")),
             ManifestField(
                 "image",
-                .refused("an image can't lie in another one's files", fix: "copy what you need into a volume")
+                .refused("an image can't be mounted in another one", fix: "copy what you need into a volume")
             ),
         ]
         + all(
@@ -152,7 +153,7 @@ extension ManifestField {
             fate: .refused(
                 "only the host can attach such a disk",
                 fix:
-                    "mount it there, and write hostPath: {path: /ITS/FOLDER}; or persistentVolumeClaim for an empty volume"
+                    "mount it there, and write hostPath: {path: /ITS/DIR}; or persistentVolumeClaim for an empty volume"
             ))
 
     // MARK: Containers
@@ -231,10 +232,10 @@ extension ManifestField {
             ManifestField(
                 "resources", .asWritten, "",
                 .fields([
-                    ManifestField("requests", .asWritten, "what a host has to have free"),
+                    ManifestField("requests", .asWritten, "the capacity that a host must have free"),
                     ManifestField(
                         "limits", .asWritten,
-                        "who wants more memory is ended, and `mesh ps` says so; several containers share what they have together"
+                        "a program that exceeds its memory is killed, and `mesh ps` says so; several containers share the sum of their limits"
                     ),
                     ManifestField("claims", .withoutEffect(.notes)),
                 ])
@@ -272,14 +273,16 @@ extension ManifestField {
             ) { (pod, value) throws(FileNote) in try pod.readMounts(value) },
             ManifestField(
                 "livenessProbe", .asWritten,
-                "as many failures in a row as `failureThreshold` says start the program anew", .fields(probe)
+                "as many failures in a row as `failureThreshold` says restart the program", .fields(probe)
             ) { (pod, value) throws(FileNote) in try pod.readLiveness(value) },
             ManifestField(
                 "readinessProbe", .asWritten,
                 "until it succeeds, and while it fails, Services lead elsewhere or nowhere",
                 .fields(probe)
             ) { (pod, value) throws(FileNote) in try pod.readReadiness(value) },
-            ManifestField("startupProbe", .asWritten, "what the program may take to begin", .fields(probe)) {
+            ManifestField(
+                "startupProbe", .asWritten, "the time that the program may take to start", .fields(probe)
+            ) {
                 (pod, value) throws(FileNote) in try pod.readStart(value)
             },
             ManifestField(

@@ -125,7 +125,7 @@ extension ManifestField {
             ManifestField("parallelism") { (pod, value) throws(FileNote) in try pod.readParallelism(value) },
             ManifestField("completions") { (pod, value) throws(FileNote) in try pod.readCompletions(value) },
             ManifestField("suspend") { (pod, value) throws(FileNote) in try pod.readSuspension(value) },
-            ManifestField("backoffLimit", .otherwise("it is tried again for ever, ever more seldom")) {
+            ManifestField("backoffLimit", .otherwise("it is retried indefinitely with growing delays")) {
                 (pod, value) throws(FileNote) in try pod.readRetries(value)
             },
             ManifestField(
@@ -196,7 +196,7 @@ extension ManifestField {
             ManifestField("loadBalancerSourceRanges", .asWritten, "whose connections are taken"),
             ManifestField(
                 "publishNotReadyAddresses", .asWritten,
-                "whom such a Service selects is found whatever its probe says"),
+                "the Service also leads to Pods that aren't ready"),
             ManifestField("sessionAffinity", .otherwise("each connection may lead to another instance")),
             ManifestField(
                 "sessionAffinityConfig", .otherwise("each connection may lead to another instance")),
@@ -232,11 +232,11 @@ extension ManifestField {
             "podSelector", .asWritten, "by the labels of all objects in the files", .fields(choice)),
         ManifestField("policyTypes"),
         ManifestField(
-            "ingress", .asWritten, "becomes `accepts` of whom it selects",
+            "ingress", .asWritten, "becomes `accepts` of the selected workloads",
             .fields([ManifestField("from", .asWritten, "", .fields(peer)), openPorts])),
         ManifestField(
             "egress", .asWritten,
-            "becomes `calls` and `egress` of whom it selects; names are always answered",
+            "becomes `calls` and `egress` of the selected workloads; names are always answered",
             .fields([ManifestField("to", .asWritten, "", .fields(peer)), openPorts])),
     ]
 
@@ -246,7 +246,7 @@ extension ManifestField {
         [
             ManifestField("resources", .withoutEffect(.limits)),
             ManifestField(
-                "accessModes", .otherwise("the volume lies on one host, where all that use it run")),
+                "accessModes", .otherwise("the volume is on one host, and all its users run there")),
         ]
         + all(
             "storageClassName", "volumeName", "volumeMode", "selector", "dataSource", "dataSourceRef",

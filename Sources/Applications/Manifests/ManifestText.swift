@@ -94,8 +94,8 @@ package enum ManifestText {
     // MARK: Templates
 
     package static let unrendered = ComposeKey.Fate.refused(
-        "a template stands here ({{ … }}), which is to be rendered first",
-        fix: "apply what helm template NAME CHART prints")
+        "this is a template ({{ … }}), which is to be rendered first",
+        fix: "apply the output of helm template NAME CHART")
 
     /// The first line that only a template engine understands; nil where there is none. Files hold templates of other
     /// tools as well, so that only helm's own words count.

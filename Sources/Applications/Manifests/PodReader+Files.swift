@@ -72,7 +72,7 @@ extension PodReader {
         if let folder = item["hostPath"] {
             let path = try folder["path"]?.string("path") ?? ""
             guard path.hasPrefix("/"), !path.contains(":"), !path.contains(",") else {
-                throw folder.note("\"\(path)\" is no folder of the host's", fix: "write path: /FOLDER")
+                throw folder.note("\"\(path)\" is no directory of the host's", fix: "write path: /DIR")
             }
             if ["docker.sock", "podman.sock", "containerd.sock", "crio.sock"].contains(where: {
                 path.hasSuffix("/" + $0)
@@ -107,7 +107,7 @@ extension PodReader {
                 if let secret = part["secret"] { files += try selected(.secret, secret) }
                 if let own = part["downwardAPI"] { files += try facts(own) }
                 if part["serviceAccountToken"] != nil || part["clusterTrustBundle"] != nil {
-                    tell(.otherwise("no token lies there, since no API server is here that could ask for it"))
+                    tell(.otherwise("no token is mounted, since no API server is here that could ask for it"))
                 }
             }
             return .files(files, name: "pod-\(podName)-\(name)")
@@ -139,7 +139,7 @@ extension PodReader {
         }
         guard containers.count == 1 else { return count > 1 ? .shared(name, bytes) : .memory(bytes) }
         tell(
-            .otherwise("\(name) lies in memory, and so is empty whenever the program starts"),
+            .otherwise("\(name) is in memory, and so is empty whenever the program starts"),
             line: order.line)
         return .memory(bytes)
     }
@@ -205,7 +205,7 @@ extension PodReader {
             parts.contains(where: { $0.isEmpty || $0 == "." || $0 == ".." }) || text.contains(",")
                 || text.contains(":")
         else { return text }
-        throw value.note("\"\(text)\" is no path in a volume", fix: "write FOLDER/FILE, without . and ..")
+        throw value.note("\"\(text)\" is no path in a volume", fix: "write DIR/FILE, without . and ..")
     }
 
     /// A StatefulSet's own claims: `www-web-0`, as Kubernetes calls them.

@@ -111,7 +111,7 @@ package struct ServiceReader {
         let path = folder.hasPrefix("-") ? String(folder.dropFirst()) : folder
         guard path == "~" || path.hasPrefix("/") else {
             throw FileNote(
-                line, "WorkingDirectory=\(folder) isn't a whole path", fix: "name the folder from / on")
+                line, "WorkingDirectory=\(folder) isn't a whole path", fix: "name the directory from / on")
         }
         program.folder = path == "~" ? host.home : path
     }

@@ -44,14 +44,14 @@ enum ConfigurationCache {
             throw LaunchFailure(
                 "the config file \(path) can't be used",
                 fix: status == .exited(code: 2)
-                    ? "correct what is named above"
+                    ? "correct the errors above"
                     : "`\(words.joined(separator: " "))` ended with \(status.text)")
         }
         do {
             return (output, try WorkloadConfiguration(canonical: output))
         } catch {
             throw LaunchFailure(
-                "`\(words.joined(separator: " "))` wrote what this launcher can't read (\(error))",
+                "`\(words.joined(separator: " "))` wrote a config that this launcher can't read (\(error))",
                 fix: "install mesh and mesh-launch of one version")
         }
     }

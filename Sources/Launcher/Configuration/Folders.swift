@@ -40,13 +40,13 @@ enum Folders {
                 chmod(path, mode)
             } else if errno != EEXIST {
                 throw LaunchFailure(
-                    "can't make the folder \(path): \(errorText(errno))",
+                    "can't make the directory \(path): \(errorText(errno))",
                     fix: "make it, or name another in \(variable)")
             }
         }
         guard isPrivate(path, owner: owner) else {
             throw LaunchFailure(
-                "the folder \(path) isn't user \(owner)'s alone",
+                "the directory \(path) isn't user \(owner)'s alone",
                 fix: "chown \(owner) it and chmod 700 it, or name another in \(variable)")
         }
     }
@@ -57,7 +57,7 @@ enum Folders {
             parent += "/" + part
             guard !exists(parent), mkdir(parent, 0o755) < 0, errno != EEXIST else { continue }
             throw LaunchFailure(
-                "can't make the folder \(parent): \(errorText(errno))",
+                "can't make the directory \(parent): \(errorText(errno))",
                 fix: "make it, or name another in \(variable)")
         }
     }

@@ -64,7 +64,7 @@ struct DevicePlan {
             guard let (path, _) = MaskPlan.look(mount.source) else {
                 throw LaunchFailure(
                     "\(mount.source) isn't there, which the CDI file of \(names.joined(separator: ", ")) names",
-                    fix: "generate that file anew, as after each update of the driver")
+                    fix: "generate that file again, as after each update of the driver")
             }
             add(path, at: mount.target, isReadOnly: !edits.writableMounts.contains(mount))
         }
@@ -80,7 +80,7 @@ struct DevicePlan {
             throw LaunchFailure(
                 "you may not open the device \(node.source)",
                 fix: group.map {
-                    "as root: usermod -aG \(String(cString: $0.pointee.gr_name)) USER, and log in anew"
+                    "as root: usermod -aG \(String(cString: $0.pointee.gr_name)) USER, and log in again"
                 }
                     ?? "give it a group of yours by a rule of udev")
         }

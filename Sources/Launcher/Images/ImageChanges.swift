@@ -134,7 +134,8 @@ struct ImageChanges {
         }
         for (part, mode): (String, mode_t) in [(upper, 0o755), (work, 0o700), (folder + "/volumes", 0o700)] {
             guard !Folders.exists(part) else { continue }
-            try checked(mkdir(part, mode), "can't make the folder \(part)") { _ in "make room on that disk" }
+            try checked(mkdir(part, mode), "can't make the directory \(part)") { _ in "make room on that disk"
+            }
             // Whatever the caller's umask is: the first becomes the program's root.
             chmod(part, mode)
         }

@@ -98,7 +98,7 @@ struct ImageMounts {
         try checked(mount("mesh", place, "overlay", 0, options), "can't join the image's files and changes") {
             code in
             code == EINVAL || code == ENODEV || code == EPERM
-                ? "that takes a kernel of 5.12 or later, and a state folder (MESH_STATE_DIR) that is itself on no overlay"
+                ? "that takes a kernel of 5.12 or later, and a state directory (MESH_STATE_DIR) that is itself on no overlay"
                 : ""
         }
         return try checked(
@@ -146,7 +146,7 @@ struct ImageMounts {
         try checked(mesh_move_mount(held.tree, target), "can't lay something over \(target) of the image") {
             code in
             code == ENOTDIR
-                ? "there is a \(isFolder ? "file, and the volume is a folder" : "folder, and the volume is a file")"
+                ? "there is a \(isFolder ? "file, and the volume is a directory" : "directory, and the volume is a file")"
                 : ""
         }
         close(held.tree)
@@ -167,11 +167,12 @@ struct ImageMounts {
         for part in path.split(separator: "/") {
             parent += "/" + part
             guard mkdir(parent, 0o755) < 0, errno != EEXIST, !Folders.exists(parent) else { continue }
-            throw LaunchFailure("can't make the folder \(parent) in the image: \(errorText(errno))", fix: "")
+            throw LaunchFailure(
+                "can't make the directory \(parent) in the image: \(errorText(errno))", fix: "")
         }
         var status = stat()
         guard stat(path, &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
-            throw LaunchFailure("\(path) is no folder in the image", fix: "name another")
+            throw LaunchFailure("\(path) is no directory in the image", fix: "name another")
         }
     }
 

@@ -100,7 +100,7 @@ struct ImagePreparation {
         }
         let status = try pull(name)
         if status == .exited(code: 0), let found = held(name) { return found }
-        throw LaunchFailure("the image \(name.familiar) can't be had", fix: "the reason stands above")
+        throw LaunchFailure("the image \(name.familiar) can't be pulled", fix: "the reason stands above")
     }
 
     private static let orderedAttempts = 3
@@ -233,10 +233,10 @@ struct ImagePreparation {
                 parent += "/" + part
                 guard mkdir(parent, 0o755) < 0, errno != EEXIST else { continue }
                 throw LaunchFailure(
-                    "the volume's folder \(path) isn't there, and can't be made: \(errorText(errno))",
+                    "the volume's directory \(path) isn't there, and can't be made: \(errorText(errno))",
                     fix: "make it, or name another")
             }
-            StandardStreams.complain("\(path), which is a volume, wasn't there, and is a new folder now")
+            StandardStreams.complain("\(path), which is a volume, wasn't there, and is a new directory now")
         }
         guard let real = realpath(path, nil) else {
             throw LaunchFailure("can't find \(path), which is a volume: \(errorText(errno))", fix: "make it")

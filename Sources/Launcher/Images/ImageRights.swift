@@ -35,5 +35,5 @@ struct ImageRights {
     }
 
     static let idFix =
-        "the ids set aside for you don't reach so far; see /etc/subuid and /etc/subgid, and usermod --add-subuids"
+        "your subordinate ids don't cover them; see /etc/subuid and /etc/subgid, and usermod --add-subuids"
 }

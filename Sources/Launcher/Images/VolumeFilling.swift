@@ -34,7 +34,7 @@ enum VolumeFilling {
         for (path, mode): (String, mode_t) in [(parent, 0o700), (folder, 0o777)]
         where mkdir(path, mode) < 0 && errno != EEXIST {
             throw LaunchFailure(
-                "can't make the folder \(path): \(errorText(errno))", fix: "make room on that disk")
+                "can't make the directory \(path): \(errorText(errno))", fix: "make room on that disk")
         }
     }
 
@@ -50,7 +50,7 @@ enum VolumeFilling {
             Folders.remove(folder)
             throw LaunchFailure(
                 "can't fill a volume with what the image has there: cp ended with \(status.text)",
-                fix: "look whether the disk of the state folder has room")
+                fix: "check whether the disk of the state directory has room")
         }
     }
 }

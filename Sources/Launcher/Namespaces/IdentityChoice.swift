@@ -17,7 +17,7 @@ extension IdentityPlan {
             // Root has become the named user by now.
             guard name == account.name else {
                 throw LaunchFailure(
-                    "user: \(name) can't be had by \(account.name)",
+                    "user: \(name) isn't available to \(account.name)",
                     fix: "start mesh-launch as root, or as \(name)")
             }
             return keep(account)

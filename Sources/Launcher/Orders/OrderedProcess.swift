@@ -82,7 +82,7 @@ struct OrderedProcess {
         guard let folder = order.folder.map({ SystemText($0) }), chdir(folder.terminated) < 0 else { return }
         let code = errno
         throw LaunchFailure(
-            "can't begin in the folder \(folder): \(errorText(code))", fix: "name another by --workdir",
+            "can't begin in the directory \(folder): \(errorText(code))", fix: "name another by --workdir",
             exitCode: code == ENOENT ? ExitCode.notFound : ExitCode.notExecutable)
     }
 

@@ -119,7 +119,7 @@ struct OrderedPrograms {
         }
         guard let order = try? ProgramOrder(canonical: bytes) else {
             throw LaunchFailure(
-                "the order is of another version of mesh", fix: "start the workload anew, or use its own mesh"
+                "the request is of another version of mesh", fix: "restart the workload, or use its own mesh"
             )
         }
         return order

@@ -23,7 +23,7 @@ struct InstanceFolder {
         // Until the folder is locked, nobody may sweep.
         let gate = try InstanceFolder.gate(paths)
         defer { close(gate) }
-        try checked(mkdir(path, 0o700), "can't make the folder \(path)") {
+        try checked(mkdir(path, 0o700), "can't make the directory \(path)") {
             $0 == ENOSPC ? "make room on that disk" : ""
         }
         let launch = path + "/" + InstanceFolder.launchName
@@ -55,12 +55,13 @@ struct InstanceFolder {
             callsOwnInstances: plan.configuration.callsOwnInstances)
         try SmallFile.make(path + "/hosts", Array(hosts.utf8), mode: 0o644)
         for memory in plan.sharedMemory {
-            try checked(mkdir(memory.path, 0o700), "can't make the folder \(memory.path)")
+            try checked(mkdir(memory.path, 0o700), "can't make the directory \(memory.path)")
         }
         if let image = plan.image {
             try SmallFile.make(
                 "\(path)/\(InstanceFolder.hostNameName)", Array("\(image.hostName)\n".utf8), mode: 0o644)
-            try checked(mkdir("\(path)/\(InstanceFolder.rootName)", 0o700), "can't make a folder in \(path)")
+            try checked(
+                mkdir("\(path)/\(InstanceFolder.rootName)", 0o700), "can't make a directory in \(path)")
         }
     }
 

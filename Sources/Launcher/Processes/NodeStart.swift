@@ -74,7 +74,7 @@ enum NodeStart {
     ) throws(LaunchFailure) {
         guard access(folder, W_OK) != 0 else { return }
         throw LaunchFailure(
-            "the \(what) folder \(folder) can't be written: \(errorText(errno))",
+            "the \(what) directory \(folder) can't be written: \(errorText(errno))",
             fix: "make it writable, or name another in \(variable)")
     }
 }

@@ -74,8 +74,9 @@ struct WorkloadProcess {
     private func enterWorkingFolder() throws(LaunchFailure) {
         guard let folder = plan.workingFolder else { return }
         guard plan.image == nil else {
-            try checked(chdir(folder.terminated), "can't begin in the folder \(folder) of the image") { _ in
-                "name another by folder"
+            try checked(chdir(folder.terminated), "can't begin in the directory \(folder) of the image") {
+                _ in
+                "name another by the key `folder`"
             }
             return
         }
@@ -83,7 +84,8 @@ struct WorkloadProcess {
         let isHidden = plan.masks.hides(name) || MountSetup.replaced.contains { MaskPlan.holds($0, name) }
         guard chdir(folder.terminated) < 0, isHidden else { return }
         throw LaunchFailure(
-            "the working folder \(folder) is hidden from the workload", fix: "start it from another folder")
+            "the working directory \(folder) is hidden from the workload",
+            fix: "start it from another directory")
     }
 
     /// A watchdog answers only to the process that it names, which this one becomes.

@@ -42,7 +42,7 @@ struct HandedDescriptors {
             let isHarmless = status.st_rdev >> 8 == 1 && [3, 5, 7, 8, 9].contains(status.st_rdev & 0xFF)
             return isHarmless || isatty(descriptor) == 1 ? nil : "a device"
         case S_IFSOCK: return "a socket"
-        case S_IFDIR: return "a folder"
+        case S_IFDIR: return "a directory"
         default: return "a descriptor of no file"
         }
     }

@@ -67,7 +67,7 @@ struct AlertRequest {
         let lines: [String]
         if message.isEnd, let end = incident.end {
             let span = Amount.span(seconds: Int(end.seconds - incident.since.seconds))
-            lines = ["This trouble ended at \(end.shortText), after \(span)."]
+            lines = ["This problem ended at \(end.shortText), after \(span)."]
         } else {
             let subject =
                 trouble.kind.isOfService ? "\(trouble.name) on \(trouble.host): " : "\(trouble.title): "

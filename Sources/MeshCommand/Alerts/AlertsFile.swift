@@ -60,7 +60,7 @@ enum AlertsFile {
             let receiver = try receiver(item, reader)
             guard !found.contains(where: { $0.id == receiver.id }) else {
                 throw ConfigurationProblem(
-                    line: item.line, "this receiver stands more than once", fix: "keep one of them")
+                    line: item.line, "this receiver appears more than once", fix: "keep one of them")
             }
             guard found.count < Limits.alertReceiversMaximum else {
                 throw ConfigurationProblem(

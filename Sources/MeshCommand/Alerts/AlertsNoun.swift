@@ -5,7 +5,7 @@ import SidecarProtocol
 
 struct AlertsNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "alerts", abstract: "Show the troubles of all hosts, and who is told of them.",
+        commandName: "alerts", abstract: "Show the problems of all hosts, and the receivers of alerts.",
         discussion:
             "mesh apply takes a file with \"mesh: 1\" and a list of alerts: web hooks, ntfy, Slack, Discord and mail.",
         subcommands: [AlertsShow.self, AlertsTest.self], defaultSubcommand: AlertsShow.self)
@@ -13,8 +13,8 @@ struct AlertsNoun: ParsableCommand {
 
 struct AlertsShow: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "show", abstract: "Show the troubles that last, and the receivers of alerts.",
-        discussion: "Exit codes: 0 all is well; 1 there is a trouble, or alerts can't be sent.")
+        commandName: "show", abstract: "Show the current problems, and the receivers of alerts.",
+        discussion: "Exit codes: 0 all is well; 1 there is a problem, or alerts can't be sent.")
 
     @OptionGroup var options: ReportOptions
 

@@ -57,7 +57,7 @@ struct StoredAlerts {
         {
             found.append(
                 .note(
-                    "alerts", "only \(status.senders[0]) can send them, so nobody would tell of its loss",
+                    "alerts", "only \(status.senders[0]) can send them, so its loss would go unreported",
                     fix: "make another host with this release a manager: mesh hosts promote NAME"))
         }
         return found

@@ -98,7 +98,7 @@ struct AppliedCompose {
                 continue
             }
             throw Complaint(
-                "\(wish.source) is a project called \(plan.namespace), too, and \(name) is kept of it",
+                "\(wish.source) is a project called \(plan.namespace), too, and \(name) is its workload",
                 fix: "write another name: into one of them, or -p NAME", exitCode: 2)
         }
     }

@@ -69,7 +69,7 @@ struct AppliedFiles {
             }
             guard workloads.count + composed.count + grouped.count + (alerts == nil ? 0 : 1) > before else {
                 throw Complaint(
-                    "the folder \(path) has no file that names a workload",
+                    "the directory \(path) has no file that names a workload",
                     fix: "name a file, or begin one with \"mesh: 1\"", exitCode: 2)
             }
         }

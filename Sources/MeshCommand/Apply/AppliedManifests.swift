@@ -111,7 +111,7 @@ struct AppliedManifests {
             parent += "/\(part)"
             if mkdir(parent, 0o755) == 0 { chmod(parent, 0o755) }
             guard FileStatus(parent, followsLink: false)?.isFolder != true else { continue }
-            throw Complaint("\(parent) is no folder", fix: "mesh volume remove it")
+            throw Complaint("\(parent) is no directory", fix: "mesh volume remove it")
         }
         let draft = "\(place).\(getpid())"
         let target = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
@@ -120,7 +120,7 @@ struct AppliedManifests {
         else {
             let code = errno
             unlink(draft)
-            throw Complaint("\(place) can't be written: \(errorText(code))", fix: "check its folder")
+            throw Complaint("\(place) can't be written: \(errorText(code))", fix: "check its directory")
         }
     }
 

@@ -38,7 +38,7 @@ enum AppliedTimes {
     static func outcome(_ wish: Wish, _ runner: RunnerClient) throws(Complaint) -> String? {
         guard wish.schedule.isSet else { return nil }
         let kept = try runner.list().first { $0.workload == wish.workload }
-        return span(until: kept?.nextRun).map { "runs next in \($0)" } ?? "is kept, and runs at no time"
+        return span(until: kept?.nextRun).map { "runs next in \($0)" } ?? "is applied, and never runs"
     }
 
     /// `4m12s`; nil where there is no such time.

@@ -7,9 +7,9 @@ struct Apply: Verb {
     static let configuration = CommandConfiguration(
         abstract: "Run the workloads of files, and keep them running.",
         discussion: """
-            A program that ends is started again; it goes on after a logout, and comes back after a reboot. Applied \
-            again, a file changes what was changed in it: who may call is taken over while the program runs, and \
-            another command starts it anew. A workload whose file is gone stays, until mesh rm.
+            A program that ends is restarted, survives a logout, and returns after a reboot. Applying \
+            a file again applies its differences: access rules take effect while the program runs, \
+            and other changes restart it. A workload whose file is gone stays, until mesh rm.
 
             Exit codes: 0 all run; 1 one doesn't; 2 a file is wrong, and nothing was changed.
             """)
@@ -17,12 +17,12 @@ struct Apply: Verb {
     @Argument(
         help: """
             Compose files, Kubernetes manifests, config files that begin with "mesh: 1", Procfiles, systemd services, \
-            or folders of them; the compose file of this folder without any.
+            or directories of them; by default the compose file of this directory.
             """,
         completion: .file())
     var files: [String] = []
 
-    @Flag(help: "Say what would change, and change nothing.") var diff = false
+    @Flag(help: "Show the changes without making them.") var diff = false
 
     @Option(name: .customLong("on"), help: "Run it on this host of the domain, and on no other.") var host:
         String?
@@ -30,12 +30,12 @@ struct Apply: Verb {
     @Option(
         name: .customLong("invite"),
         help:
-            "Print a code, too, by which so many further hosts join and take over their share (mesh join CODE)."
+            "Also print a join token for this many further hosts (mesh join TOKEN)."
     )
     var guests = 0
 
-    @Flag(help: "Fetch images anew, and build those that are built.") var pull = false
-    @Flag(help: "Build the images of build: anew, and fetch no others.") var build = false
+    @Flag(help: "Pull images again, and rebuild those with build:.") var pull = false
+    @Flag(help: "Rebuild the images with build:, and pull no others.") var build = false
 
     @OptionGroup var compose: ComposeOptions
     @OptionGroup var domain: DomainOption
@@ -43,7 +43,7 @@ struct Apply: Verb {
 
     func validate() throws {
         guard guests == 0 || !(diff || options.json) else {
-            throw ValidationError("--invite can't stand beside --diff or --json; use mesh invite --json")
+            throw ValidationError("--invite can't be combined with --diff or --json; use mesh invite --json")
         }
     }
 

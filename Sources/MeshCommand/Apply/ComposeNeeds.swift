@@ -86,7 +86,7 @@ struct ComposeNeeds {
             }
         }
         guard rename(draft, place) == 0 else {
-            throw Complaint("\(place) can't be written: \(errorText(errno))", fix: "check its folder")
+            throw Complaint("\(place) can't be written: \(errorText(errno))", fix: "check its directory")
         }
     }
 
@@ -94,7 +94,7 @@ struct ComposeNeeds {
         let file = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
         defer { if file >= 0 { close(file) } }
         guard file >= 0, writeAll(file, bytes) else {
-            throw Complaint("\(path) can't be written: \(errorText(errno))", fix: "check its folder")
+            throw Complaint("\(path) can't be written: \(errorText(errno))", fix: "check its directory")
         }
     }
 }

@@ -104,7 +104,7 @@ struct Deployment {
         guard let domain = hosts[.domain], !names.isEmpty else { return }
         notes.append(
             domain.key == nil
-                ? "note: this host has no operator's key, and so keeps it alone; apply it on the one that invited it,"
+                ? "note: this host has no operator's key, and so runs it alone; apply it on the one that invited it,"
                     + " for any host to run it"
                 : "note: this host's operator's key isn't for \(names.map(\.description).joined(separator: ", ")),"
                     + " which it keeps alone")
@@ -239,7 +239,7 @@ struct Deployment {
             outcomes.add(step.name, "took over \(keys.joined(separator: ", "))", on: instances.hosts)
         default:
             let isAnew = !before.isEmpty && !instances.isEmpty
-            outcomes.add(step.name, outcome, hosts, prefix: isAnew ? "was started anew, and " : "")
+            outcomes.add(step.name, outcome, hosts, prefix: isAnew ? "was restarted, and " : "")
         }
     }
 

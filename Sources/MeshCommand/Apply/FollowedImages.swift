@@ -32,6 +32,7 @@ extension ImageStore {
 
     func warnOfStale(_ name: ImageName, _ error: Complaint) {
         StandardError.write(
-            "mesh: \(name.familiar) can't be fetched anew, and the one that is here is used: \(error.what)\n")
+            "mesh: \(name.familiar) can't be fetched again, and the one that is here is used: \(error.what)\n"
+        )
     }
 }

@@ -74,7 +74,7 @@ enum SharedVolumes {
             guard moved.hasSucceeded else {
                 throw Complaint(
                     "\(volume.target) of \(volume.owner) can't become the volume \(volume.name): "
-                        + ImageTrouble.lastWords(moved.complaints), fix: "look whether the disk has room")
+                        + ImageTrouble.lastWords(moved.complaints), fix: "check whether the disk has room")
             }
             symlink(place, former)
         }

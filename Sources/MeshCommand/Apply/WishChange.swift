@@ -45,7 +45,7 @@ enum WishChange: Equatable {
         case .new: "would be started"
         case .none: "nothing changes"
         case .live(let keys), .kept(let keys): "would take over \(keys.joined(separator: ", ")) while it runs"
-        case .restart(let keys): "would be started anew, for \(keys.joined(separator: ", "))"
+        case .restart(let keys): "would be restarted, for \(keys.joined(separator: ", "))"
         }
     }
 }

@@ -4,20 +4,20 @@ import Glibc
 struct BundleVerb: Verb {
     static let configuration = CommandConfiguration(
         commandName: "bundle",
-        abstract: "Gather what somebody who helps needs to see, in one archive without secrets.",
+        abstract: "Write a support bundle: configs, status and logs in one archive, without secrets.",
         discussion: """
-            Of each workload that runs: config, status, flows, metrics and the end of its logs; of the host: \
-            versions, mesh check, the node's status and log, the trust domain, and the last ended flows. Keys \
-            are never read. What looks like a secret in the rest (a password in a command line, a token in a \
-            log) is taken out, and MANIFEST says how many there were. Names and addresses stay: look at it \
-            before you give it away.
+            It holds each running workload's config, status, flows, metrics and the end of its logs, and the \
+            host's versions, mesh check, the node's status and log, the trust domain, and the last ended flows. Keys \
+            are never read. Values that look like secrets (a password in a command line, a \
+            token in a log) are removed, and MANIFEST says how many there were. Names and addresses stay: review \
+            it before you share it.
 
             Exit codes: 0 written; 1 it couldn't be.
             """)
 
     @Option(
         name: .shortAndLong,
-        help: "The archive; mesh-bundle-TIME.tar.gz in this folder without it.", completion: .file())
+        help: "The archive; mesh-bundle-TIME.tar.gz in this directory by default.", completion: .file())
     var output: String?
 
     @OptionGroup var options: ReportOptions
@@ -42,7 +42,7 @@ struct BundleVerb: Verb {
         }
         return Answer(
             text: "\(path): \(content.files.count + 1) files, \(Amount.bytes(bytes.count)), "
-                + "\(content.redacted) values taken out. Look at it before you give it away.\n")
+                + "\(content.redacted) values taken out. Review it before you share it.\n")
     }
 
     /// Never over a file that is there, nor through somebody's link.

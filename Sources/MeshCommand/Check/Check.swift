@@ -3,9 +3,9 @@ import ArgumentParser
 struct Check: Verb {
     static let configuration = CommandConfiguration(
         abstract:
-            "Say whether this host can run workloads, and how those that run are: a line each, with the fix.",
+            "Test this host and its running workloads, and print a fix for each problem.",
         discussion: """
-            A line begins with ok, note (less works, or not for everybody) or bad.
+            A line begins with ok, note (a limitation) or bad.
             Exit codes: 0 nothing is bad; 1 something is.
             """)
 

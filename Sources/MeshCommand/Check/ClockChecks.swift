@@ -4,7 +4,7 @@ import Primitives
 import SidecarProtocol
 
 enum ClockChecks {
-    private static let fix = "keep each host's clock in step: timedatectl set-ntp true"
+    private static let fix = "synchronize each host's clock: timedatectl set-ntp true"
 
     static func findings(_ paths: MeshPaths) -> [Finding] {
         guard FileStatus(paths.nodeConfigurationFile) != nil else { return [] }

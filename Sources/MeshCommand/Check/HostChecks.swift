@@ -12,7 +12,7 @@ enum HostChecks {
     private static func seccomp() -> Finding {
         guard mesh_seccomp_is_supported() == 1 else {
             return .note(
-                "seccomp", "this kernel filters no system calls: no egress, and processes less closed in",
+                "seccomp", "this kernel filters no system calls: no egress, and processes less confined",
                 fix: "use a kernel with CONFIG_SECCOMP_FILTER")
         }
         return .ok("seccomp", "system calls can be filtered")
@@ -64,10 +64,10 @@ enum HostChecks {
         }
         guard mesh_clock_is_kept() != 0 else {
             return .note(
-                "clock", "\(text), kept in step by nobody, which matters between hosts",
+                "clock", "\(text), not synchronized, which matters between hosts",
                 fix: "run chrony or systemd-timesyncd")
         }
-        return .ok("clock", "\(text), kept in step")
+        return .ok("clock", "\(text), synchronized")
     }
 
     /// A flow takes up to three descriptors of its sidecar, and 10,000 flows are the limit.

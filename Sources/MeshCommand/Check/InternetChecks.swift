@@ -6,14 +6,14 @@ extension InternetSearchStatus {
     var words: String {
         guard problem.isEmpty else { return "it can't look for others there: \(problem)" }
         guard searches > 0 else {
-            return "it looks for others there, and no node of the hash table has answered yet"
+            return "it looks for others there, and no DHT node has answered yet"
         }
         let left =
             kept > 0
             ? "\(kept) of them keep this host's address"
             : "none keeps this host's address, since others can't connect to it or it listens nowhere"
         return
-            "\(answered) nodes of BitTorrent's hash table answered last, and \(left); found there while a host was"
+            "\(answered) nodes of BitTorrent's DHT answered last, and \(left); found there while a host was"
             + " missing: \(found), of which hosts of this domain: \(met)"
     }
 
@@ -25,7 +25,7 @@ extension InternetSearchStatus {
         guard problem.isEmpty else {
             return .note(
                 subject, words,
-                fix: "let this host send UDP out, or name other nodes of the table in bootstrap of node.yaml")
+                fix: "let this host send UDP out, or name other DHT nodes in bootstrap of node.yaml")
         }
         return .ok(subject, words)
     }

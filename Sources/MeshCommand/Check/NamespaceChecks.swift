@@ -49,7 +49,9 @@ enum NamespaceChecks {
     static var restricted: Finding {
         .bad(
             "user namespaces", "AppArmor restricts them, as on Ubuntu 24.04 (\(appArmor) is 1)",
-            fix: "as root: sysctl -w \(appArmor)=0, and the same line in /etc/sysctl.d/60-mesh.conf for good")
+            fix:
+                "as root: sysctl -w \(appArmor)=0, and the same line in /etc/sysctl.d/60-mesh.conf to keep it"
+        )
     }
 
     /// They can be made, and their users can't be mapped.

@@ -25,7 +25,7 @@ enum PlaceChecks {
             return .ok(subject, "\(path) doesn't exist yet, and can be made")
         }
         guard status.isFolder else {
-            return .bad(subject, "\(path) is no folder", fix: "remove it")
+            return .bad(subject, "\(path) is no directory", fix: "remove it")
         }
         guard status.owner == owner || owner == 0 else {
             return .bad(

@@ -33,7 +33,7 @@ enum PolicyChecks {
         return .note(
             "policies", "several hold together, which were signed apart: \(signers.joined(separator: ", "))",
             fix:
-                "look whether the keys are right (mesh hosts --json); the next mesh policy lock, unlock or apply joins them"
+                "check whether the keys are right (mesh hosts --json); the next mesh policy lock, unlock or apply joins them"
         )
     }
 
@@ -47,7 +47,7 @@ enum PolicyChecks {
             let left = end - WallClock.now()
             let life = end - Int(key.certificate.notBefore.seconds)
             guard left * 3 > life else {
-                return [.note("policy key", text, fix: "certify it anew: mesh trust policy-key")]
+                return [.note("policy key", text, fix: "certify it again: mesh trust policy-key")]
             }
             return [.ok("policy key", text)]
         } catch {
@@ -62,7 +62,7 @@ enum PolicyChecks {
         guard case .success = instance.status else { return nil }
         if report["conflict"].bool == true, !held.allSatisfy(\.document.hasLedger) || held.count < 2 {
             return .bad(
-                subject, "two policies of epoch \(instance.policyHead?.epoch ?? 0) stand against each other",
+                subject, "two policies of epoch \(instance.policyHead?.epoch ?? 0) conflict",
                 fix: "sign one that takes the place of both: mesh policy apply FILE")
         }
         if report["revoked"].bool == true {

@@ -4,10 +4,10 @@ import SidecarProtocol
 
 struct ConfigCheck: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "check", abstract: "Say what is wrong with a config file, a line each.",
+        commandName: "check", abstract: "Check a config file, and print each error with its fix.",
         discussion: """
-            The file is a workload's, a node's or a policy, which its keys tell. What can be used, and may not mean what \
-            it seems to, is told in a note. Names in egress are looked up for that: where one leads to a private \
+            The file is a workload's, a node's or a policy, as its keys show. A valid but \
+            suspicious line gets a note. Names in egress are looked up for that: where one leads to a private \
             address, that has to be listed itself.
 
             Exit codes: 0 it can be used; 2 it can't.

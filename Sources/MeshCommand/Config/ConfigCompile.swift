@@ -6,7 +6,7 @@ struct ConfigCompile: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "compile", abstract: "Write a config file's canonical form to standard output.",
         discussion: """
-            The canonical form is CBOR: what mesh-launch completes with its flags and the sidecar runs by.
+            The canonical form is CBOR. mesh-launch adds its flags to it, and passes it to the sidecar.
             Exit codes: 0 written; 2 the file is wrong.
             """)
 

@@ -5,7 +5,7 @@ import SidecarProtocol
 struct DomainOption: ParsableArguments {
     @Option(
         name: .customLong("trust-domain"),
-        help: "One's own trust domain, for names that spell it out; that of this host, without it.")
+        help: "The trust domain, for names that spell it out; by default this host's.")
     var given: String?
 
     var trustDomain: String? { given ?? TrustFiles.ownDomain(.current()) }

@@ -110,7 +110,7 @@ extension ConfigurationCompiler {
         var values = try uniqueKeys(pairs, known: ["from", "ports"], what: "an entry of accepts")
         guard let from = values.removeValue(forKey: "from") else {
             throw ConfigurationProblem(
-                line: line, "an entry of accepts doesn't say from whom",
+                line: line, "an entry of accepts names no caller",
                 fix: "write {from: client, ports: [8080]}")
         }
         let ports = try values.removeValue(forKey: "ports").map(ConfigurationCompiler.ports) ?? []
@@ -166,7 +166,7 @@ extension ConfigurationCompiler {
             }
             guard values.updateValue(value, forKey: name) == nil else {
                 throw ConfigurationProblem(
-                    line: key.line, "the key \"\(name)\" stands more than once", fix: "keep one of them")
+                    line: key.line, "the key \"\(name)\" appears more than once", fix: "keep one of them")
             }
         }
         return values

@@ -221,7 +221,7 @@ extension ConfigurationProblem {
             self.init(line: mark.line, "the file is not YAML: \(problem)", fix: "correct the line")
         case .duplicatedKeysInMapping(let keys, let context):
             self.init(
-                line: context.mark.line, "the key \"\(keys.first ?? "")\" stands more than once",
+                line: context.mark.line, "the key \"\(keys.first ?? "")\" appears more than once",
                 fix: "keep one of them")
         case .reader(let problem, let offset, _, _):
             let before = text.prefix(offset ?? 0).count { $0.isLineEnd }

@@ -20,7 +20,7 @@ struct DeviceFile {
             bytes, atMost: DeviceFile.bytesMaximum, beginning: "cdiVersion: 0.6.0")
         guard let kind = root["kind"]?.text, root["cdiVersion"] != nil else {
             throw ConfigurationProblem(
-                line: 1, "the file has no cdiVersion and kind", fix: "generate it anew")
+                line: 1, "the file has no cdiVersion and kind", fix: "generate it again")
         }
         (self.kind, common) = (kind, root["containerEdits"])
         for device in root.items("devices") {

@@ -58,7 +58,7 @@ struct DockerLogs {
         close(ends[0])
         if ProgramStart.wait(for: child) != 0, count == 0, let host = container.host {
             let why =
-                "the log of \(container.name) lies on \(host), which doesn't answer or doesn't let this host read it"
+                "the log of \(container.name) is on \(host), which doesn't answer or doesn't let this host read it"
             _ = stream.send(DockerLogs.frame(3, Array(why.utf8)))
         }
         stream.end()

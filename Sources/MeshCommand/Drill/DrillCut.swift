@@ -4,7 +4,7 @@ import SidecarProtocol
 
 struct DrillNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "drill", abstract: "Measure on canaries what must hold of real flows.",
+        commandName: "drill", abstract: "Measure the mesh's guarantees on canary flows.",
         subcommands: [DrillCut.self])
 }
 
@@ -13,10 +13,10 @@ struct DrillCut: Verb {
         commandName: "cut",
         abstract: "Measure how long a withdrawn permission takes to cut its flows, on a sidecar that works.",
         discussion: """
-            The workload's sidecar opens canary flows between two identities of their own, through sessions, \
-            permits and TCP as real flows go, and beside them; then it withdraws the canaries' permission, at \
+            The workload's sidecar opens canary flows between two identities of their own, through \
+            real sessions, permits and TCP. Then it withdraws the canaries' permission, at \
             the caller's and at the callee's side in turn. A sample is the time from a withdrawal until both \
-            ends of a flow were cut. Real flows are neither touched nor decided anew.
+            ends of a flow were cut. Real flows aren't affected.
 
             Exit codes: 0 every canary flow was cut, and no byte moved after; 1 one wasn't, or a byte did, or \
             the sidecar couldn't.

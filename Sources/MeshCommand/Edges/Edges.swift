@@ -2,12 +2,12 @@ import ArgumentParser
 
 struct Edges: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Show who talks to whom: callers, callees, ports, flows, bytes, refusals.",
+        abstract: "Show the graph of connections: callers, callees, ports, flows, bytes, refusals.",
         discussion: """
-            From all records files that you can read, and from the sidecars that run, in a domain on all hosts. What records no longer \
-            hold isn't counted. A flow that both ends tell is counted once.
+            Reads all records files that you can read, and asks the running sidecars of all hosts. Expired records \
+            aren't counted. A flow that both ends report is counted once.
 
-            Exit codes: 0 shown, also where there is nothing; 1 some records can't be read or a host doesn't answer, and the rest is \
+            Exit codes: 0 shown, even if there is nothing; 1 some records can't be read or a host doesn't answer, and the rest is \
             shown.
             """)
 

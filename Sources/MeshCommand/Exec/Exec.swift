@@ -6,17 +6,17 @@ import SystemIO
 
 struct Exec: ParsableCommand {
     static let configuration = CommandConfiguration(
-        abstract: "Run a further program inside a running workload.",
+        abstract: "Run a command inside a running workload.",
         discussion: """
-            It is in the workload's network, sees the workload's files, and has its user and its variables. Signals that \
-            this command gets are the program's. mesh exec -it NAME bash is a shell there. A workload that doesn't run here is looked for on \
+            It is in the workload's network, sees the workload's files, and has its user and its variables. Signals to \
+            this command are forwarded to the program. mesh exec -it NAME bash is a shell there. A workload that doesn't run here is looked for on \
             the other hosts of the domain.
 
             Exit codes: the program's own, or it ends by the program's signal; 125 mesh failed; 126 the program can't be \
             executed; 127 it isn't found.
             """)
 
-    @Flag(name: .shortAndLong, help: "Give it standard input; without this it has none.")
+    @Flag(name: .shortAndLong, help: "Pass standard input to it.")
     var interactive = false
 
     @Flag(name: .shortAndLong, help: "Give it a terminal of its own.") var tty = false
@@ -24,17 +24,17 @@ struct Exec: ParsableCommand {
     @Option(
         name: .shortAndLong,
         help: ArgumentHelp(
-            "Set a variable, or with a name alone take over yours.", valueName: "VAR=VALUE"))
+            "Set a variable. A name alone passes yours on.", valueName: "VAR=VALUE"))
     var env: [String] = []
 
     @Option(
         name: .shortAndLong,
-        help: ArgumentHelp("Begin there, and not where the workload did.", valueName: "folder"))
+        help: ArgumentHelp("The working directory; by default the workload's.", valueName: "dir"))
     var workdir: String?
 
     @Option(
         name: [.customShort("c"), .customLong("program")],
-        help: "Of a workload with several programs: run it in the files of this one.")
+        help: "In a workload with several programs, use the files of this one.")
     var program: String?
 
     @OptionGroup var hosts: ViewOptions
@@ -56,7 +56,7 @@ struct Exec: ParsableCommand {
         if let wrong = env.first(where: { $0.isEmpty || $0.hasPrefix("=") }) {
             throw ValidationError("-e \"\(wrong)\" names no variable; write -e VAR=VALUE")
         }
-        if workdir?.isEmpty == true { throw ValidationError("--workdir names no folder") }
+        if workdir?.isEmpty == true { throw ValidationError("--workdir names no directory") }
     }
 
     func run() throws {

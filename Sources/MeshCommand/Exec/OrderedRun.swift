@@ -43,7 +43,7 @@ struct OrderedRun {
         (input, outputs) = (streams.input, streams.outputs)
         let file = mesh_memory_file("order")
         guard file >= 0, writeAll(file, order.encoded()) else {
-            throw Complaint("the order finds no room: \(errorText(errno))", fix: "shorten the command")
+            throw Complaint("the request is too large: \(errorText(errno))", fix: "shorten the command")
         }
         let request = ProgramRequest.begin.encoded()
         // Where this fails the other end has closed, which the reading shows.
@@ -100,7 +100,7 @@ struct OrderedRun {
         case nil:
             throw Complaint(
                 "\(socket.workload) answers in a way that isn't known",
-                fix: "start it anew, or use the mesh that it was started by")
+                fix: "restart it, or use the mesh that it was started by")
         }
     }
 

@@ -46,8 +46,8 @@ struct OrdersSocket {
         do throws(Complaint) {
             let running = try Instance.named(name, in: paths)
             return Complaint(
-                "\(running[0].workload) takes no orders: it was started by an earlier mesh, or just ends",
-                fix: "start it anew")
+                "\(running[0].workload) takes no requests: an earlier mesh started it, or it is ending",
+                fix: "restart it")
         } catch { return error }
     }
 }

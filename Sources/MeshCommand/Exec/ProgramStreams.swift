@@ -70,7 +70,7 @@ struct ProgramStreams {
     static func pipe(owner: UInt32) throws(Complaint) -> (Int32, Int32) {
         var ends: [Int32] = [-1, -1]
         guard mesh_pipe(&ends) == 0 else {
-            throw Complaint("no pipe can be had: \(errorText(errno))", fix: "raise the limit of open files")
+            throw Complaint("can't create a pipe: \(errorText(errno))", fix: "raise the limit of open files")
         }
         for end in ends {
             _ = fcntl(end, F_SETFL, 0)

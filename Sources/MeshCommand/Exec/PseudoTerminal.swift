@@ -29,7 +29,7 @@ struct PseudoTerminal {
     private static let getNumber: UInt = 0x8004_5430
 
     private static func complaint() -> Complaint {
-        Complaint("no terminal can be had: \(errorText(errno))", fix: "mount /dev/pts, or leave -t out")
+        Complaint("can't open a terminal: \(errorText(errno))", fix: "mount /dev/pts, or leave -t out")
     }
 }
 

@@ -7,25 +7,25 @@ struct Explain: Verb {
     static let configuration = CommandConfiguration(
         abstract: "Say whether one workload may call another, by which rule, and at which end.",
         discussion: """
-            Both running sidecars are asked what they decide by (calls and egress of FROM, serves and accepts of \
-            TO, certificates of both, and the signed policy that they state), and the sidecar's own code decides. \
+            Asks both running sidecars for their rules (calls and egress of FROM, serves and accepts of \
+            TO, certificates of both, and the signed policy that they state), and evaluates them with the sidecar's own code. \
             Nothing is dialled. Ends on other hosts of the domain are asked there, and a caller that has ended is judged \
             by the lines that it had last.
 
             Exit codes: 0 allowed; 3 denied; 1 not known, since an end isn't running or can't be asked, and \
-            what is known doesn't deny it.
+            the other doesn't deny it.
 
-            Of channels it says who may hear a message: mesh explain shop channel:orders.new, or \
+            For a channel it lists the allowed subscribers: mesh explain shop channel:orders.new, or \
             channel:orders.new@billing for one subscriber. Clients from outside the mesh are outside/clients: mesh \
             explain outside/clients web:8080 asks the published ports that lead there.
             """)
 
-    @Argument(help: "Who calls: NAME, NAMESPACE/NAME or an instance's id.", completion: .workloads)
+    @Argument(help: "The caller: NAME, NAMESPACE/NAME or an instance's id.", completion: .workloads)
     var from: String
 
     @Argument(
         help: ArgumentHelp(
-            "Whom, and where: web:8080, shop/web:53/udp, a host outside such as example.com:443, or channel:NAME.",
+            "The callee and its port: web:8080, shop/web:53/udp, a host outside such as example.com:443, or channel:NAME.",
             valueName: "to:port"))
     var to: String
 

@@ -6,15 +6,15 @@ struct Flows: Verb {
     static let configuration = CommandConfiguration(
         abstract: "Show flows: those that are open, those that ended, or each as it happens.",
         discussion: """
-            A flow inside the mesh is told by both of its sidecars, under one flow id; --json has each one's word. \
+            Both sidecars report a flow inside the mesh, under one flow id; --json has both reports. \
             In a domain all hosts are asked.
 
-            Exit codes: 0 shown, also where there are none; 1 a host or an instance doesn't answer, or the records \
+            Exit codes: 0 shown, even if there are none; 1 a host or an instance doesn't answer, or the records \
             can't be read.
             """)
 
-    @Flag(help: "Go on: a line for each record as it is written, until interrupted.") var watch = false
-    @Flag(help: "Those of ended flows that the records still hold, the last ones last.") var ended = false
+    @Flag(help: "Print each record as it is written, until interrupted.") var watch = false
+    @Flag(help: "Show ended flows from the records, the newest last.") var ended = false
 
     @OptionGroup var subject: SubjectOptions
 

@@ -97,7 +97,7 @@ struct ForwardLaunch {
 
     private static func complaint(_ said: String) -> Complaint {
         let lines = said.split(separator: "\n")
-        let line = lines.last.map(String.init) ?? "mesh-launch ended without a word"
+        let line = lines.last.map(String.init) ?? "mesh-launch ended without a message"
         let parts = line.split(separator: ";", maxSplits: 1).map(String.init)
         let what = parts[0].hasPrefix("mesh-launch: ") ? String(parts[0].dropFirst(13)) : parts[0]
         return Complaint(what, fix: parts.count > 1 ? String(parts[1].dropFirst()) : "see mesh check")

@@ -48,7 +48,7 @@ struct ForwardStanding {
             guard told["announced_at"].list.isEmpty else {
                 return Complaint(
                     "\(target) can't be reached: \(told["problem"].text ?? told["state"].text ?? "no answer")",
-                    fix: "see mesh ping \(port.callee) for what stands between")
+                    fix: "see mesh ping \(port.callee) for the cause")
             }
             let known = KnownNames(paths, (try? Instance.all(in: paths)) ?? [])
             let near = known.has(port.callee) ? nil : known.suggestion(for: port.callee.description)

@@ -6,10 +6,10 @@ import SidecarProtocol
 struct History: Verb {
     static let configuration = CommandConfiguration(
         abstract:
-            "Show what has happened on all hosts: starts, ends and their reasons, moves, changes, refusals.",
+            "Show the events of all hosts: starts, ends and their reasons, moves, changes, refusals.",
         discussion: """
-            The oldest comes first. Every host has the history of the whole domain, also that of a host that is lost. Last \
-            words of programs on other hosts are shown on managers alone.
+            The oldest comes first. Every host has the history of the whole domain, also that of a host that is lost. The \
+            last output of programs on other hosts are shown on managers alone.
 
             Exit codes: 0 shown; 1 nothing has had that name, or the history can't be read.
             """)
@@ -18,12 +18,12 @@ struct History: Verb {
         help: "Only these: NAME, NAMESPACE/NAME, a namespace or project, or a host.", completion: .workloads)
     var names: [String] = []
 
-    @Option(help: "Only what is newer: 10m, 7d, 2026-03-01 or 2026-03-01T12:30:00Z.") var since: String?
+    @Option(help: "Only newer entries: 10m, 7d, 2026-03-01 or 2026-03-01T12:30:00Z.") var since: String?
 
     @Option(help: "Only this kind: start, end, health, move, change, refusal, host, trouble or alert.")
     var kind: [String] = []
 
-    @Option(help: "Only what has happened on this host.") var host: String?
+    @Option(help: "Only entries of this host.") var host: String?
 
     @Option(
         name: [.customShort("n", allowingJoined: true), .long],
@@ -55,7 +55,7 @@ struct History: Verb {
         let sealed = history.sealed.intersection(events.map(\.recorder)).sorted()
         if !sealed.isEmpty {
             notes.append(
-                "last words from \(sealed.joined(separator: ", ")) are sealed; a manager can read them (mesh hosts)"
+                "the last output from \(sealed.joined(separator: ", ")) is encrypted; a manager can read it (mesh hosts)"
             )
         }
         let silent = Set(hosts).subtracting(history.events.map(\.recorder)).sorted()

@@ -32,7 +32,8 @@ struct DomainManagers {
         roster.removals.contains { $0.hostKeyID == ownKeyID } || ownKeyID.map(revoked.contains) == true
     }
 
-    static let comeback = "it comes back by a new code of mesh invite on a manager, and mesh join --leave"
+    static let comeback =
+        "it comes back by a new join token of mesh invite on a manager, and mesh join --leave"
 
     var isStandby: Bool { roster.standbys.contains { $0.hostKeyID == ownKeyID } }
 
@@ -77,10 +78,10 @@ struct DomainManagers {
             // Earlier releases don't say which host has the root.
             let missing = hosts.filter { !$0.isHere }.map(\.name)
             guard let first = missing.first else { return nil }
-            return "if the first host is lost for good, take over here: mesh hosts remove "
+            return "if the first host is permanently lost, take over here: mesh hosts remove "
                 + "\(missing.count == 1 ? first : "NAME") --take-over"
         }
-        let reason = "if \(lost) is lost for good, take over"
+        let reason = "if \(lost) is permanently lost, take over"
         if isStandby { return "\(reason) here: mesh hosts remove \(lost)" }
         if let other = hosts.first(where: { $0.isHere && mayTakeOver($0) }) {
             return "\(reason) on \(other.name): mesh hosts remove \(lost)"
@@ -96,7 +97,7 @@ struct DomainManagers {
         guard names.isEmpty else { return "do it on \(names.joined(separator: " or "))" }
         if files.bundle.isLocal {
             return
-                "do it on the first host, or, if that is lost for good, take over here: mesh hosts remove NAME --take-over"
+                "do it on the first host, or, if that is permanently lost, take over here: mesh hosts remove NAME --take-over"
         }
         return "do it where it is (mesh trust show), or use mesh trust request, sign and install"
     }

@@ -183,7 +183,7 @@ struct HostRemoval {
     }
 
     static func comeback(_ name: String) -> String {
-        "if \(name) still runs, it comes back by a new code from here: mesh invite --managers, and there mesh join --leave"
+        "if \(name) still runs, it comes back by a new join token from here: mesh invite --managers, and there mesh join --leave"
     }
 
     /// For the other hosts, after a takeover.

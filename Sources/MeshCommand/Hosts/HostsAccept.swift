@@ -9,7 +9,7 @@ struct HostsAccept: Verb {
             mesh hosts remove --take-over prints this command for each other host. Take the code from that screen alone: \
             the host whose code you confirm can run anything here.
 
-            Exit codes: 0 it is a manager here; 1 not so.
+            Exit codes: 0 it is a manager here; 1 failed.
             """)
 
     @Argument(help: ArgumentHelp("The host that has taken over.", valueName: "host")) var name: String

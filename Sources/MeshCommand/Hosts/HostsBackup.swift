@@ -11,7 +11,7 @@ struct HostsBackup: Verb {
             makes the host again from it. Programs that write to volumes pause for less than a second, so that a database starts from \
             the backup.
 
-            Exit codes: 0 written; 1 not so, and a file of that name is as it was.
+            Exit codes: 0 written; 1 failed, and a file of that name is as it was.
             """)
 
     @Argument(help: "The file.", completion: .file()) var file: String
@@ -59,7 +59,9 @@ struct HostsBackup: Verb {
             "host \(label.host) is in \(file), \(Amount.bytes(size)); keep it and its passphrase elsewhere"
         return Answer(
             text: (options.json ? "\(facts)" : Table.visible(text)) + "\n",
-            warning: doubts.map { Table.visible("mesh: \($0); stop what writes them first") + "\n" }.joined())
+            warning: doubts.map {
+                Table.visible("mesh: \($0); stop the programs that write them first") + "\n"
+            }.joined())
     }
 
     /// Volumes that programs write to now; those of one program are together.
@@ -90,7 +92,7 @@ struct HostsBackup: Verb {
         guard run.hasSucceeded || run.status >> 8 == 1 else {
             throw Complaint(
                 "\(options.place.paths.state) can't be read: \(ImageTrouble.lastWords(run.complaints))",
-                fix: "do it as the user of that folder")
+                fix: "do it as the user of that directory")
         }
         return run.complaints
     }

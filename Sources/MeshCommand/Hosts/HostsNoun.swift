@@ -19,8 +19,8 @@ struct HostsList: Verb {
         commandName: "list",
         abstract: "List the domain's hosts: where they are, since when, and their versions.",
         discussion: """
-            Of hosts that this one has seen. SINCE is when it first was, SEEN when it last was; a host that is \
-            connected, or heard of through others, is here now. A manager can deploy, invite, remove hosts, change the \
+            Lists the hosts that this one has seen, first at SINCE and last at SEEN. A host counts \
+            as seen now if it is connected, directly or through others. A manager can deploy, invite, remove hosts, change the \
             policy and renew certificates. An operator can deploy, lock and remove hosts. A standby can take over once no \
             manager answers. RUNS counts the instances that the domain has placed there.
 
@@ -102,23 +102,23 @@ struct HostsList: Verb {
 
 struct HostsRemove: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "remove", abstract: "Take a host out of the trust domain, for ever.",
+        commandName: "remove", abstract: "Take a host out of the trust domain permanently.",
         discussion: """
-            Revokes its issuer, its operator's and its policy key by the domain's signed policy, which every host hears \
-            of: sessions and flows with its programs end at once, nobody talks to them again, and nobody follows what \
-            its keys or copies of them sign. Orders that they have signed, and that still hold, are signed anew here, so \
-            that what runs goes on. A manager's root ends, too, and goes on certifying only the hosts that stay. To come \
-            back, the host joins anew (mesh join --leave).
+            Revokes its issuer, its operator's and its policy key through the domain's signed policy. \
+            Sessions and flows with its programs end at once, and no host accepts its \
+            keys or copies of them again. Its current orders are signed again here, so \
+            workloads keep running. A manager's root is revoked too, and then certifies only the hosts that stay. To come \
+            back, the host joins again (mesh join --leave).
 
             A standby that removes the last manager takes over. Without a policy key of its own it waits until no manager \
             has answered for ten minutes.
 
-            Exit codes: 0 removed; 1 not so, or a sidecar here doesn't decide by it yet.
+            Exit codes: 0 removed; 1 failed, or a sidecar here doesn't enforce it yet.
             """)
 
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var name: String
 
-    @Option(help: "For people: records and mesh policy show print it.") var reason = ""
+    @Option(help: "A note that records and mesh policy show print.") var reason = ""
 
     @Flag(
         help: "Become a manager in the place of a lost one; each other host confirms it by mesh hosts accept."
@@ -165,8 +165,8 @@ struct HostsRemove: Verb {
         var notes: [String] = []
         if !left.isEmpty {
             notes.append(
-                "\(left.joined(separator: ", ")) stood by its operator's key, and this host's can't take over: what runs goes"
-                    + " on until its host starts again; apply it anew on a host that may operate the domain")
+                "\(left.joined(separator: ", ")) depended on its operator's key, and this host's key can't replace that: it runs"
+                    + " on until its host starts again; apply it again on a host that may operate the domain")
         }
         notes += doubtful.map {
             "the key \($0.hex) goes on signing, since it isn't clear which host has it; if it was the removed one's:"
@@ -180,11 +180,11 @@ struct HostsPromote: Verb {
     static let configuration = CommandConfiguration(
         commandName: "promote", abstract: "Make another host a manager, too.",
         discussion: """
-            Typed on a manager. The other host must have been let in to run everything ('*/*'). It makes a root, an \
+            Run it on a manager. The other host must have been invited to run everything ('*/*'). It makes a root, an \
             operator's and a policy key of its own, and no private key travels. From then on it can deploy, invite, remove \
             hosts, change the policy and renew certificates, also once this one is lost. A domain has seven managers at most.
 
-            Exit codes: 0 it is one, or will be once it connects; 1 not so.
+            Exit codes: 0 it is one, or will be once it connects; 1 failed.
             """)
 
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var name: String

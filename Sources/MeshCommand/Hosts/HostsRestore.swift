@@ -10,13 +10,13 @@ import SidecarProtocol
 
 struct HostsRestore: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "restore", abstract: "Make this machine the host that mesh hosts backup has written.",
+        commandName: "restore", abstract: "Restore a host on this machine from a file of mesh hosts backup.",
         discussion: """
-            The machine may have another address. It gets the host's name, keys and data, and starts what that kept. The \
+            The machine may have another address. It gets the host's name, keys and data, and starts its workloads. The \
             command refuses while the original answers at one of its addresses. An original that starts later ends its work \
             as soon as it hears of this one.
 
-            Exit codes: 0 restored; 1 not so, and nothing has changed here, or restored and not connected yet.
+            Exit codes: 0 restored; 1 failed, and nothing has changed here, or restored and not connected yet.
             """)
 
     @Argument(help: "The file.", completion: .file()) var file: String
@@ -40,7 +40,7 @@ struct HostsRestore: Verb {
         try unpack(sealed, into: draft)
         let aside = try replace(from: draft, paths)
         try HostsRestore.noteRestoration(after: label, paths)
-        var notes = aside.map { ["what was here is in \($0)"] } ?? []
+        var notes = aside.map { ["the former data is in \($0)"] } ?? []
         notes += try HostsRestore.writeNodeFile(label, paths)
 
         // A first runner moves this user's node, and so comes before it.
@@ -97,7 +97,7 @@ struct HostsRestore: Verb {
         guard run.hasSucceeded else {
             throw Complaint(
                 "\(file) can't be unpacked: \(ImageTrouble.lastWords(run.complaints)); nothing has changed",
-                fix: "look whether the disk of \(options.place.paths.state) has room")
+                fix: "check whether the disk of \(options.place.paths.state) has room")
         }
     }
 
@@ -149,7 +149,7 @@ struct HostsRestore: Verb {
             let text = NodeFile.changed(String(decoding: label.nodeFile, as: UTF8.self), from: old, to: new)
             try NodeFile.write(Array(text.utf8), to: file)
         }
-        return old.advertise.isEmpty ? [] : ["look whether advertise in \(file) is right for this machine"]
+        return old.advertise.isEmpty ? [] : ["check whether advertise in \(file) is right for this machine"]
     }
 
     private func report(_ label: BackupLabel, _ notes: [String], isLinked: Bool) -> Answer {
@@ -163,7 +163,7 @@ struct HostsRestore: Verb {
             + notes
         let warning =
             "mesh: no other host answers yet; if \(label.host) was removed meanwhile, or its certificate has ended, it comes"
-            + " back by a new code, and mesh join --leave\n"
+            + " back by a new join token, and mesh join --leave\n"
         return Answer(
             text: options.json ? "\(facts)\n" : lines.map { Table.visible($0) + "\n" }.joined(),
             exitCode: isLinked ? 0 : 1, warning: isLinked ? "" : warning)

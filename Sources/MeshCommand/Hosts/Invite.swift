@@ -4,16 +4,16 @@ import SidecarProtocol
 
 struct Invite: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Let another host join this one's trust domain: print a code for mesh join.",
+        abstract: "Let another host join this one's trust domain: print a token for mesh join.",
         discussion: """
-            The code, the last line, lets one host in, or as many as --hosts says, within ten minutes, also where \
-            this host's node ends and begins anew meanwhile. Whoever has it can join: show it to nobody else, and \
-            take it back by --cancel where it went astray. It may be typed in capitals, with blanks and line breaks.
+            The join token, the last line, admits one host, or as many as --hosts says, within ten \
+            minutes, even if this host's node restarts. Anyone who has it can join: show it to nobody else, and \
+            use --cancel if it has leaked. It may be typed in capitals, with blanks and line breaks.
 
-            The other host may run nothing but what --may-run names. Other hosts connect to one port of this one, \
+            The other host may run only the workloads that --may-run names. Other hosts connect to one port of this one, \
             7400/tcp, which a firewall has to let in; it is written into the node's config file.
 
-            Exit codes: 0 printed, or taken back; 1 not so, and nobody can join.
+            Exit codes: 0 printed, or taken back; 1 failed, and nobody can join.
             """)
 
     @Option(
@@ -27,8 +27,8 @@ struct Invite: Verb {
     @Option(
         name: .customLong("address"),
         help: """
-            Where the other host finds this one, such as 192.0.2.7 or a.example.org:7400; its own addresses \
-            without it. May be repeated.
+            Where the other host finds this one, such as 192.0.2.7 or a.example.org:7400; by default \
+            its own addresses. May be repeated.
             """)
     var addresses: [String] = []
 
@@ -36,14 +36,14 @@ struct Invite: Verb {
         help: "The port to listen at, where the node's config file names none; 7400, or the next free one.")
     var port: UInt16?
 
-    @Option(help: "How many hosts may join by the code.") var hosts = 1
+    @Option(help: "How many hosts may join by the token.") var hosts = 1
 
     @Flag(help: "The hosts may run everything, and become managers until the domain has five.") var managers =
         false
 
-    @Option(help: "For how long the code is good: 90s, 10m at most.") var ttl = "10m"
+    @Option(help: "How long the token is valid: 90s, 10m at most.") var ttl = "10m"
 
-    @Flag(help: "Make no code, and let nobody in any more by those that were made before.") var cancel = false
+    @Flag(help: "Cancel all join tokens that were made before, and make no new one.") var cancel = false
 
     @OptionGroup var options: ReportOptions
 
@@ -68,7 +68,8 @@ struct Invite: Verb {
         }
         let life = try PolicyGrammar.stated { () throws(ConfigurationError) in try PolicyGrammar.span(ttl) }
         guard life <= Limits.invitationLife else {
-            throw Complaint("a code is good for ten minutes at most, not for \(ttl)", fix: "leave --ttl out")
+            throw Complaint(
+                "a join token is valid for ten minutes at most, not for \(ttl)", fix: "leave --ttl out")
         }
         let paths = options.place.paths
         let listening = try ListeningPort(paths, wished: port)
@@ -137,15 +138,15 @@ struct Invite: Verb {
         }
         let mayRun =
             patterns.isEmpty
-            ? "nothing: name workloads by --may-run '*', and make another code"
+            ? "nothing: name workloads by --may-run '*', and make another token"
             : patterns.map(\.description).joined(separator: ", ")
         let (guests, each) = hosts == 1 ? ("One host", "It") : ("\(hosts) hosts", "Each")
         return Answer(
             text: """
-                \(guests) may join \(bundle.trustDomain) by this code, until \(end).
+                \(guests) may join \(bundle.trustDomain) by this token, until \(end).
                 \(each) may run \(mayRun).\(rights(bundle, patterns))
                 \(each) connects to \(code.places.map(\.description).joined(separator: " or ")), by TCP.
-                \(NodeUnit(options.place.paths).enable().map { $0 + "\n" } ?? "")There, type mesh join and the code:
+                \(NodeUnit(options.place.paths).enable().map { $0 + "\n" } ?? "")There, type mesh join and the token:
 
                 \(code.text)
 
@@ -159,7 +160,7 @@ struct Invite: Verb {
         return Answer(
             text: options.json
                 ? "\(JSON.object(["cancelled": .bool(true)]))\n"
-                : "nobody can join any more by a code that was made before\n")
+                : "all earlier join tokens are cancelled\n")
     }
     private static let mayOperate =
         "\nAnd operate the domain: deploy, lock and remove hosts, also should this host be lost."

@@ -5,22 +5,24 @@ import SidecarProtocol
 
 struct Join: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Have this host join another one's trust domain, by the code of mesh invite.",
+        abstract: "Join another host's trust domain, by the token of mesh invite.",
         discussion: """
-            Ends once this host is in: names that are served on one host answer on the other. Without a code on the \
+            Returns once this host has joined, and names resolve across the hosts. Without a token on the \
             command line, where other users can see it for that moment, it is read from standard input.
 
-            Workloads of mesh apply end first, and start again afterwards unless the domain has their names; others \
-            must have ended. Their configs and names go on, in the other host's trust domain; what they kept at \
-            state.mesh comes along. A local domain that was here is moved aside.
+            Managed workloads stop first, and restart afterwards unless the domain has their \
+            names; stop other workloads yourself. Their configs, names and data at state.mesh move \
+            into the new trust domain. A local domain that was here is moved aside.
 
-            Exit codes: 0 joined; 1 not so, and nothing has changed here, or joined and not connected yet.
+            Exit codes: 0 joined; 1 failed, and nothing has changed here, or joined and not connected yet.
             """)
 
-    @Argument(help: ArgumentHelp("What mesh invite printed last; blanks don't matter.", valueName: "code"))
+    @Argument(
+        help: ArgumentHelp(
+            "The join token that mesh invite printed; blanks don't matter.", valueName: "token"))
     var words: [String] = []
 
-    @Option(help: "This host's name in the domain: one label; its own name without it.") var host: String?
+    @Option(help: "This host's name in the domain: one label; by default its hostname.") var host: String?
 
     @Option(
         help:
@@ -73,11 +75,12 @@ struct Join: Verb {
         }
         guard code.names(grant.bundle) else {
             throw Complaint(
-                "the host at \(call.place) hands out another trust domain than the code names",
-                fix: "don't trust it; make a new code on the host that you mean")
+                "the host at \(call.place) hands out another trust domain than the token names",
+                fix: "don't trust it; make a new join token on the host that you mean")
         }
         if let objection = grant.objection(to: key.publicKey, at: KeyFiles.now()) {
-            throw Complaint("what \(inviter) has signed can't be used: \(objection)", fix: "make a new code")
+            throw Complaint(
+                "what \(inviter) has signed can't be used: \(objection)", fix: "make a new join token")
         }
 
         try work.stop()
@@ -114,13 +117,13 @@ struct Join: Verb {
             throw Complaint(
                 "this host is in \(domain) already, as \(current.issuer?.identity?.description ?? "?")",
                 fix:
-                    "there is nothing to do, unless it was removed there (then: mesh join --leave); the code is"
+                    "there is nothing to do, unless it was removed there (then: mesh join --leave); the token is"
                     + " still good for another host")
         }
         let hasGuests = FileStatus(paths.hostsFile).map { $0.size > 3 } ?? false
         guard leave || (current.hasRootKey && !hasGuests) else {
             throw Complaint(
-                "this host is in \(domain) with other hosts, and the code is of another domain or older than its managers",
+                "this host is in \(domain) with other hosts, and the token is of another domain or older than its managers",
                 fix: "stay in it, or leave it: mesh join --leave")
         }
         let running = try Instance.all(in: paths).map(\.workload).filter {
@@ -178,7 +181,7 @@ private struct JoinReport {
         var lines = ["this host is \(host) in \(domain), with \(inviter)"]
         lines.append(
             names.isEmpty
-                ? "it may run nothing: have the next code made with --may-run"
+                ? "it may run nothing: have the next token made with --may-run"
                 : "it may run \(names.joined(separator: ", "))")
         if manages {
             lines.append(
@@ -194,7 +197,7 @@ private struct JoinReport {
                 "identities here were spiffe://\(former.trustDomain)/…, and are spiffe://\(domain)/… from now on;"
                     + " names and configs stay")
         }
-        if let aside { lines.append("what was of the former domain is in \(aside)") }
+        if let aside { lines.append("the former domain's files are in \(aside)") }
         lines += states.notes
         switch isReachable {
         case true?: break
@@ -210,7 +213,7 @@ private struct JoinReport {
         let warning =
             isLinked
             ? ""
-            : "mesh: no connection with \(inviter) yet; see mesh node status, and node.log in the state folder\n"
+            : "mesh: no connection with \(inviter) yet; see mesh node status, and node.log in the state directory\n"
         return Answer(
             text: lines.map { Table.visible($0) + "\n" }.joined(), exitCode: isLinked ? 0 : 1,
             warning: warning)

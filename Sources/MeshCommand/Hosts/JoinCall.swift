@@ -149,22 +149,22 @@ struct JoinCall {
             return (.silent, attempt)
         }
         guard let (outcome, attempt) = outcomes.max(by: { $0.0 < $1.0 }) else {
-            return Complaint("the code names no address", fix: "make a new one: mesh invite")
+            return Complaint("the token names no address", fix: "make a new one: mesh invite")
         }
         let places = code.places.map(\.description).joined(separator: ", ")
         let port = attempt.place.port
         switch outcome {
         case .strange:
             return Complaint(
-                "the host at \(attempt.place) doesn't know this code",
+                "the host at \(attempt.place) doesn't know this token",
                 fix:
-                    "it was used, or is too old, or another host has that address now: make a new code there by"
+                    "it was used, or is too old, or another host has that address now: make a new join token there by"
                     + " mesh invite")
         case .refused:
             return Complaint(
                 "nothing listens at \(attempt.place)",
                 fix:
-                    "see mesh node status on the inviting host: once its node runs again, the code is good for"
+                    "see mesh node status on the inviting host: once its node runs again, the token is good for"
                     + " the rest of its time; or a firewall refuses port \(port)/tcp on the way there")
         case .silent, .unreachable:
             return Complaint(
@@ -176,7 +176,7 @@ struct JoinCall {
             return Complaint(
                 "nobody knows the name \(attempt.place)",
                 fix: "see this host's /etc/resolv.conf, or have the"
-                    + " code made with an address: mesh invite --address")
+                    + " token made with an address: mesh invite --address")
         }
     }
 }

@@ -21,7 +21,7 @@ struct JoiningWork {
         guard !names.isEmpty else { return }
         let list = names.map(\.description).joined(separator: ", ")
         StandardError.write(
-            "mesh: ending \(list) for the change of identities; mesh restart brings back what stays stopped\n"
+            "mesh: ending \(list) for the change of identities; mesh restart starts any that stay stopped\n"
         )
         stopped = names
         let own = DomainHosts(own: try RunnerClient.started(place))
@@ -67,7 +67,7 @@ struct JoiningWork {
         {
             return (
                 "this host wasn't invited to run it",
-                "join anew by a code that permits it: mesh invite --may-run"
+                "join again by a join token that permits it: mesh invite --may-run"
             )
         }
         guard taken == nil, let wish = try own.order(of: name)?.wish, ExclusiveHome.isNeeded(by: wish) else {

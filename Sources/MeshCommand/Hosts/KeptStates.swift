@@ -69,7 +69,7 @@ struct KeptStates {
     private mutating func tell(_ workload: WorkloadName, _ why: String) {
         notes.append(
             "the state of \(workload) \(why). Bring it along by hand: mesh state export"
-                + " \(paths.stateDataFolder(workload))/slot-0 FILE, move that folder away, and mesh state import"
+                + " \(paths.stateDataFolder(workload))/slot-0 FILE, move that directory away, and mesh state import"
                 + " \(workload) FILE --adopt")
     }
 }

@@ -15,7 +15,7 @@ enum OperatingHosts {
         }
         let here = able.filter(\.isHere)
         if here.isEmpty, let wayOut = domain?.wayOut { return wayOut }
-        let key = "make a key here, which the keeper of the domain's root signs: \(verb)"
+        let key = "make a key here, which the holder of the domain's root signs: \(verb)"
         guard let names = names(here.isEmpty ? able : here) else { return key }
         return "do it on \(names)\(here.isEmpty ? ", which doesn't answer now" : ""), or \(key)"
     }

@@ -32,7 +32,7 @@ struct RunningNode {
             switch client.receive(within: 20) {
             case .message(.status): return
             case .message(.refused(let reason)):
-                throw Complaint("the node refuses its config file: \(reason)", fix: "correct what is named")
+                throw Complaint("the node refuses its config file: \(reason)", fix: "correct the errors")
             case .message: continue
             case .end, .silence, .malformed:
                 throw Complaint("the node doesn't answer", fix: "see mesh node status")

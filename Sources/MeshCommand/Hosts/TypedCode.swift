@@ -13,7 +13,7 @@ enum TypedCode {
         }
         var text = words.joined(separator: " ")
         if text.isEmpty, isatty(STDIN_FILENO) == 1 {
-            StandardError.write("The code that mesh invite printed on the other host:\n")
+            StandardError.write("The token that mesh invite printed on the other host:\n")
         }
         while true {
             do throws(InvitationTextError) { return try InvitationCode(typed: text) } catch {
@@ -40,21 +40,23 @@ enum TypedCode {
 
     static func complaint(_ error: InvitationTextError) -> Complaint {
         switch error {
-        case .empty: Complaint("no code was given", fix: "type mesh join and what mesh invite printed")
+        case .empty:
+            Complaint("no join token was given", fix: "type mesh join and the token that mesh invite printed")
         case .foreign(let character):
             Complaint(
-                "the code has \"\(character)\", which no code has", fix: "copy the last line of mesh invite")
+                "the token has \"\(character)\", which no token has", fix: "copy the last line of mesh invite"
+            )
         case .incomplete(let missing?):
-            Complaint("\(missing) letters are missing at the code's end", fix: "copy all of it")
-        case .incomplete(nil): Complaint("this is only the code's beginning", fix: "copy all of it")
+            Complaint("\(missing) letters are missing at the token's end", fix: "copy all of it")
+        case .incomplete(nil): Complaint("this is only the token's beginning", fix: "copy all of it")
         case .tooLong(let count):
-            Complaint("the code is \(count) letters too long", fix: "copy it once, and nothing behind it")
+            Complaint("the token is \(count) letters too long", fix: "copy it once, and nothing behind it")
         case .mistyped(let group, let text):
-            Complaint("the code is mistyped in its group \(group), \"\(text)\"", fix: "compare that one")
-        case .wrong: Complaint("the code is mistyped in several places", fix: "compare it, or copy it")
+            Complaint("the token is mistyped in its group \(group), \"\(text)\"", fix: "compare that one")
+        case .wrong: Complaint("the token is mistyped in several places", fix: "compare it, or copy it")
         case .laterVersion:
             Complaint(
-                "this isn't a code of mesh invite, or is one of a later version",
+                "this isn't a token of mesh invite, or is one of a later version",
                 fix: "copy the last line that it prints")
         }
     }

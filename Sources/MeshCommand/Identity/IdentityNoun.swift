@@ -3,6 +3,6 @@ import ArgumentParser
 struct IdentityNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "identity",
-        abstract: "See what workloads prove themselves with, renew it, and revoke it.",
+        abstract: "Show, renew and revoke workloads' certificates.",
         subcommands: [IdentityShow.self, IdentityRenew.self, IdentityRevoke.self])
 }

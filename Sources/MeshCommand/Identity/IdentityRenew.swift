@@ -4,10 +4,10 @@ struct IdentityRenew: Verb {
     static let configuration = CommandConfiguration(
         commandName: "renew", abstract: "Renew a workload's certificate now, with new keys.",
         discussion: """
-            Flows go on. It comes with the domain's newest trust bundle. The replaced key goes on answering, \
-            with its own certificate, until that ends.
+            Flows go on. It comes with the domain's newest trust bundle. The replaced key stays \
+            usable until its certificate expires.
 
-            Exit codes: 0 renewed; 1 not so, or no such workload.
+            Exit codes: 0 renewed; 1 failed, or no such workload.
             """)
 
     @Argument(help: "NAME, NAMESPACE/NAME or an instance's id.", completion: .workloads)

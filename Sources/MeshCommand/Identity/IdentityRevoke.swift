@@ -5,17 +5,17 @@ import SidecarProtocol
 struct IdentityRevoke: Verb {
     static let configuration = CommandConfiguration(
         commandName: "revoke",
-        abstract: "End for ever what certificates are good for, and every flow by them.",
+        abstract: "Revoke an identity, instance or certificate permanently, and cut its flows.",
         discussion: """
-            Signs the policy in force anew, with the revocations added (needs this host's policy key). Sessions \
-            and flows of what is revoked end at once, nobody talks to it again, and issuers give it no \
-            certificate. To take one back, edit what mesh policy show prints and apply that with --replace.
+            Adds the revocations to the policy, and signs it (needs this host's policy key). Their \
+            sessions and flows end at once, and issuers refuse them certificates. To \
+            undo one, edit the output of mesh policy show and apply it with --replace.
 
-            A name that nothing here has had is refused without --even-if-unknown: it may be misspelt, and what \
-            is revoked stays so.
+            A name that nothing here has had is refused without --even-if-unknown: it may be misspelt, and \
+            a revocation is permanent.
 
-            Exit codes: 0 in force here; 1 not signed, not taken, or a sidecar here doesn't decide by it yet; \
-            64 something named isn't what it seems.
+            Exit codes: 0 in force here; 1 not signed, not taken, or a sidecar here doesn't enforce it yet; \
+            64 an argument is wrong.
             """)
 
     @Argument(
@@ -26,7 +26,7 @@ struct IdentityRevoke: Verb {
             """, valueName: "what"), completion: .workloads)
     var subjects: [String]
 
-    @Option(help: "For people: records and mesh policy show print it.") var reason = ""
+    @Option(help: "A note that records and mesh policy show print.") var reason = ""
 
     @Flag(
         name: [.long, .customLong("unknown")],

@@ -6,14 +6,14 @@ struct IdentityShow: Verb {
         commandName: "show",
         abstract: "Show the certificates of the workloads that run: chain, keys, life, executable.",
         discussion: """
-            Of every workload on a line, or of one in full. USED is how much of the leaf's life is over; it is \
-            renewed at half, and overdue from 66 % on. A digest is attested by the issuer where root's \
-            launcher said what it executes for another user, and by the workload's own side (self) otherwise.
+            Prints a line for each workload, or one workload in full. USED is how much of the leaf's life is over; it is \
+            renewed at half, and overdue from 66 % on. A digest is attested by the issuer if root's \
+            launcher started the program for another user, and by the workload's own side (self) otherwise.
 
             Exit codes: 0 shown; 1 no such workload, or its sidecar doesn't answer.
             """)
 
-    @Argument(help: "NAME, NAMESPACE/NAME or an instance's id; all without it.", completion: .workloads)
+    @Argument(help: "NAME, NAMESPACE/NAME or an instance's id; all by default.", completion: .workloads)
     var workload: String?
 
     @OptionGroup var options: ReportOptions

@@ -91,7 +91,7 @@ struct Buildah {
         guard pushed.hasSucceeded else {
             throw Complaint(
                 "\(name.familiar) was built, and can't be taken over: \(ImageTrouble.lastWords(pushed.complaints))",
-                fix: "look whether the disk has room")
+                fix: "check whether the disk has room")
         }
         return ImageSource(place: "dir:\(folder)/image", title: name.familiar)
     }

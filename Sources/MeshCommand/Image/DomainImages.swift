@@ -38,7 +38,7 @@ struct DomainImages {
     func copy(_ title: String, into layout: String) throws(Complaint) {
         let blobs = layout + "/blobs/sha256"
         guard mkdir(blobs, 0o700) == 0 || errno == EEXIST else {
-            throw Complaint("\(blobs) can't be made: \(errorText(errno))", fix: "check its folder")
+            throw Complaint("\(blobs) can't be made: \(errorText(errno))", fix: "check its directory")
         }
         var reasons: [String] = []
         for host in hosts {
@@ -159,7 +159,7 @@ struct HostCall {
         let draft = place + ".part"
         let file = open(draft, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else {
-            throw Complaint("\(draft) can't be written: \(errorText(errno))", fix: "check its folder")
+            throw Complaint("\(draft) can't be written: \(errorText(errno))", fix: "check its directory")
         }
         defer { close(file) }
         // Another pull may be at it.
@@ -206,7 +206,7 @@ struct HostCall {
         while true {
             guard piece.count <= left, writeAll(file, piece) else {
                 throw errno == ENOSPC || errno == EDQUOT
-                    ? ImageTrouble.full("it") : Complaint("it can't be kept: \(errorText(errno))", fix: "")
+                    ? ImageTrouble.full("it") : Complaint("it can't be saved: \(errorText(errno))", fix: "")
             }
             left -= piece.count
             if left == 0 { return }
@@ -215,7 +215,7 @@ struct HostCall {
                 piece = []
             } else {
                 guard count > 0 else {
-                    throw Complaint("it broke off; what has come stays", fix: "try again")
+                    throw Complaint("it broke off; the download resumes", fix: "try again")
                 }
                 piece = Array(buffer[..<count])
             }

@@ -81,7 +81,7 @@ struct ImageBuilds {
         guard order.isLocal else { return nil }
         guard FileStatus(order.context)?.isFolder == true else {
             throw Complaint(
-                "\(place) can't be built: \(order.context) is no folder", fix: "correct its context")
+                "\(place) can't be built: \(order.context) is no directory", fix: "correct its context")
         }
         guard order.inline == nil else { return nil }
         let paths =

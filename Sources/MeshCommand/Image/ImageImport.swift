@@ -4,14 +4,14 @@ import SidecarProtocol
 
 struct ImageImport: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "import", abstract: "Take images from a file or folder.",
+        commandName: "import", abstract: "Import images from a file or directory.",
         discussion: """
-            It may be what docker save, podman save or skopeo copy wrote, an OCI layout, or a tar file of a whole file tree. \
+            Takes the output of docker save, podman save or skopeo copy, an OCI layout, or a tar file of a whole file tree. \
             Exit codes: 0 taken; 1 it holds no image, or none that can run here.
             """)
 
-    @Argument(help: "The file or folder; - is standard input.", completion: .file()) var path: String
-    @Argument(help: "What to call it, if not as it says itself.") var name: String?
+    @Argument(help: "The file or directory; - is standard input.", completion: .file()) var path: String
+    @Argument(help: "A name in place of the image's own.") var name: String?
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {

@@ -5,7 +5,7 @@ struct ImageList: Verb {
     static let configuration = CommandConfiguration(
         commandName: "list", abstract: "Show the images that are here.",
         discussion:
-            "SIZE is what was sent of it; layers that images share count for each. Exit codes: 0 shown.")
+            "SIZE is the download size; shared layers count for each image. Exit codes: 0 shown.")
 
     @OptionGroup var options: ReportOptions
 

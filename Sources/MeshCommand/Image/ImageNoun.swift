@@ -3,7 +3,7 @@ import SidecarProtocol
 
 struct ImageNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "image", abstract: "Bring the images whose programs mesh-launch --image runs.",
+        commandName: "image", abstract: "Pull, import, update and remove images.",
         subcommands: [
             ImagePull.self, ImageUpdate.self, ImageImport.self, ImageList.self, ImageRemove.self,
             ImagePrune.self,

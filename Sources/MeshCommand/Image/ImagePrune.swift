@@ -5,7 +5,7 @@ struct ImagePrune: Verb {
     static let configuration = CommandConfiguration(
         commandName: "prune", abstract: "Remove the images that no workload needs.",
         discussion: """
-            These stay: images that run, those of workloads that mesh apply keeps, stopped ones too, and those of the version \
+            These stay: images that run, those of managed workloads, stopped ones too, and those of the version \
             before, for mesh rollback. Exit codes: 0 done; 1 one can't be removed.
             """)
 

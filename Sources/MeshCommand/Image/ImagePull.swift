@@ -3,16 +3,16 @@ import SidecarProtocol
 
 struct ImagePull: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "pull", abstract: "Bring images from their registries.",
+        commandName: "pull", abstract: "Pull images from their registries.",
         discussion: """
-            Names are docker's: nginx, ghcr.io/a/b:1, localhost:5000/web. Logins of docker, podman and skopeo hold here, \
-            too. What is here already isn't sent again. Exit codes: 0 all are here; 1 some aren't.
+            Names are docker's: nginx, ghcr.io/a/b:1, localhost:5000/web. Logins of docker, podman and skopeo work here, \
+            too. Layers that are here aren't downloaded again. Exit codes: 0 all are here; 1 some aren't.
             """)
 
     @Argument(help: "NAME, NAME:TAG or NAME@DIGEST; one or several.") var names: [String]
     @Option(help: "Log in as this user, with the password from the terminal or standard input.") var login:
         String?
-    @Option(help: "Give up a registry that has sent nothing for so many seconds.") var patience = 60
+    @Option(help: "The timeout, in seconds, for a registry that sends nothing.") var patience = 60
     @OptionGroup var options: ReportOptions
 
     func validate() throws {

@@ -3,7 +3,7 @@ import SidecarProtocol
 
 struct ImageRemove: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "remove", abstract: "Remove images, and what no other image needs of them.",
+        commandName: "remove", abstract: "Remove images, and the layers that no other image needs.",
         discussion: "Exit codes: 0 they are gone; 1 one isn't here, or a workload runs it.", aliases: ["rm"])
 
     @Argument(help: "NAME, NAME:TAG, or the beginning of a digest as mesh image list has it; one or several.")

@@ -57,7 +57,7 @@ struct ImageSource {
         guard !hasStalled else {
             throw Complaint(
                 "\(registry ?? title) has sent nothing of \(title) for \(patience) s",
-                fix: "try again: what has come stays; --patience SECONDS waits longer")
+                fix: "try again: the download resumes; --patience SECONDS waits longer")
         }
         guard run.hasSucceeded else { throw ImageTrouble.complaint(run.complaints, self) }
     }

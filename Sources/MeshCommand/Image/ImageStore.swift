@@ -155,7 +155,7 @@ struct ImageStore {
         if InsideRun.lacksRoom(for: blobs, at: paths.imagesFolder) { throw ImageTrouble.full(image.title) }
         throw Complaint(
             "\(image.title) can't be unpacked: \(ImageTrouble.lastWords(run.complaints))",
-            fix: "pull it again, or look whether other images can be")
+            fix: "pull it again, or check whether other images can be")
     }
 
     /// A few trees that together have all those layers of an image that are here already.
@@ -203,7 +203,7 @@ struct ImageStore {
         let others = images().filter { $0.digest == image.digest && $0.name != image.name }
         if others.isEmpty, isRunning(image) {
             throw Complaint(
-                "\(image.title) is what a workload runs", fix: "end that first: mesh status shows it")
+                "a workload runs \(image.title)", fix: "end that first: mesh status shows it")
         }
         guard let name = try? ImageName(parsing: image.name), unlink(paths.imageFile(name)) == 0 else {
             throw ImageTrouble.unwritable(image.name)

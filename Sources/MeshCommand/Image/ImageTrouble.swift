@@ -53,9 +53,9 @@ enum ImageTrouble {
         {
             return Complaint(
                 "\(registry) can't be reached, or broke off: \(lastWords(said))",
-                fix: "try again: what has come stays")
+                fix: "try again: the download resumes")
         }
-        return Complaint("\(source.title) can't be had: \(lastWords(said))", fix: "check its name")
+        return Complaint("\(source.title) can't be pulled: \(lastWords(said))", fix: "check its name")
     }
 
     static func full(_ title: String) -> Complaint {
@@ -67,7 +67,8 @@ enum ImageTrouble {
     /// By errno.
     static func unwritable(_ path: String) -> Complaint {
         errno == ENOSPC || errno == EDQUOT
-            ? full(path) : Complaint("\(path) can't be written: \(errorText(errno))", fix: "check its folder")
+            ? full(path)
+            : Complaint("\(path) can't be written: \(errorText(errno))", fix: "check its directory")
     }
 
     /// The last message of a log in the form of `time=… level=… msg="…"`, or the last line.

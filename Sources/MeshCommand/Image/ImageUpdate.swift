@@ -17,7 +17,7 @@ struct ImageUpdate: Verb {
             For workloads with update: in their files, which otherwise do so at those times. A new image has to prove itself \
             as after mesh apply, or the former one comes back.
 
-            Exit codes: 0 all run their newest images; 1 not so.
+            Exit codes: 0 all run their newest images; 1 failed.
             """)
 
     @OptionGroup var subjects: KeptNames
@@ -26,7 +26,7 @@ struct ImageUpdate: Verb {
 
     func answer() throws -> Answer {
         guard let runner = try RunnerClient.ofKept(options.place) else {
-            throw Complaint("nothing is kept here", fix: "mesh apply FILE keeps a program running")
+            throw Complaint("no workload is managed here", fix: "mesh apply FILE keeps a program running")
         }
         var scopes: [WorkloadName: DomainHosts] = [:]
         var sources: [WorkloadName: String] = [:]

@@ -35,15 +35,15 @@ enum PrivateFolder {
     private static func check(_ path: String) throws(Complaint) {
         let owner = geteuid()
         guard let status = FileStatus(path), status.isFolder else {
-            throw Complaint("\(path) is no folder", fix: "remove it, or name another by MESH_STATE_DIR")
+            throw Complaint("\(path) is no directory", fix: "remove it, or name another by MESH_STATE_DIR")
         }
         guard status.owner == owner else {
             throw Complaint(
-                "the folder \(path) is user \(status.owner)'s, and not user \(owner)'s",
+                "the directory \(path) is user \(status.owner)'s, and not user \(owner)'s",
                 fix: "run this as its owner, or name another by MESH_STATE_DIR")
         }
         guard status.permissions & 0o022 == 0 else {
-            throw Complaint("others may write to the folder \(path)", fix: "chmod go-w \(path)")
+            throw Complaint("others may write to the directory \(path)", fix: "chmod go-w \(path)")
         }
     }
 }

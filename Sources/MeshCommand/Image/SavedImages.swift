@@ -41,7 +41,7 @@ struct SavedImages {
         defer { free(real) }
         unlink(link)
         guard symlink(real, link) == 0 else {
-            throw Complaint("\(link) can't be made: \(errorText(errno))", fix: "check its folder")
+            throw Complaint("\(link) can't be made: \(errorText(errno))", fix: "check its directory")
         }
     }
 

@@ -30,7 +30,7 @@ struct KeptNames: ParsableArguments {
             guard !meant.isEmpty else {
                 let near = Spelling.nearest(to: name, among: all.map(\.name))
                 throw Complaint(
-                    "no workload \"\(name)\" is kept here",
+                    "no workload \"\(name)\" is managed here",
                     fix: near.map { "did you mean \($0)?" } ?? "mesh ps shows those that are")
             }
             found += meant.filter { !found.contains($0) }

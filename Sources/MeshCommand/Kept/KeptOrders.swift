@@ -4,8 +4,9 @@ import ArgumentParser
 
 struct Stop: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "End what mesh apply keeps running, until mesh restart or mesh apply.",
-        discussion: "It stays stopped over a reboot. Exit codes: 0 it has ended; 1 there is none of the name."
+        abstract: "Stop a managed workload, until mesh restart or mesh apply.",
+        discussion:
+            "It stays stopped over a reboot. Exit codes: 0 it has ended; 1 there is none of that name."
     )
 
     @OptionGroup var subjects: KeptNames
@@ -16,9 +17,9 @@ struct Stop: Verb {
 
 struct Restart: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "End what mesh apply keeps running, and start it at once.",
+        abstract: "Restart a managed workload.",
         discussion:
-            "Several instances go one after the other; NAME.2 is the second alone. Exit codes: 0 it runs again; 1 it doesn't, or there is none of the name."
+            "Several instances go one after the other; NAME.2 is the second alone. Exit codes: 0 it runs again; 1 it doesn't, or there is none of that name."
     )
 
     @OptionGroup var subjects: KeptNames
@@ -29,10 +30,10 @@ struct Restart: Verb {
 
 struct Rm: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "End what mesh apply keeps running, and forget it.",
+        abstract: "Stop a managed workload, and remove it.",
         discussion: """
-            The file that it was applied from stays, and so does what it has said (mesh logs) and what the workload has \
-            at state.mesh. Exit codes: 0 it is gone; 1 there is none of the name.
+            The file that it was applied from stays, and so do its output (mesh logs) and its \
+            data at state.mesh. Exit codes: 0 it is gone; 1 there is none of that name.
             """)
 
     @OptionGroup var subjects: KeptNames
@@ -43,10 +44,10 @@ struct Rm: Verb {
 
 struct Rollback: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Have workloads run as they did before the last mesh apply that changed them.",
+        abstract: "Undo the last mesh apply that changed these workloads.",
         discussion: """
-            Instances change one after the other, each once the one before is ready; again, and the change is back. \
-            Exit codes: 0 all run; 1 one doesn't, or there is none of the name.
+            Instances change one after the other, each once the one before is ready. A second rollback restores the change. \
+            Exit codes: 0 all run; 1 one doesn't, or there is none of that name.
             """)
 
     @OptionGroup var subjects: KeptNames

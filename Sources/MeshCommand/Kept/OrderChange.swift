@@ -12,7 +12,7 @@ enum OrderChange {
 
     func run(_ subjects: KeptNames, _ options: ReportOptions) throws -> Answer {
         guard let runner = try RunnerClient.ofKept(options.place) else {
-            throw Complaint("nothing is kept here", fix: "mesh apply FILE keeps a program running")
+            throw Complaint("no workload is managed here", fix: "mesh apply FILE keeps a program running")
         }
         let (own, domain) = (DomainHosts(own: runner), try DomainHosts(runner))
         let ownWorks = try own.placed().works

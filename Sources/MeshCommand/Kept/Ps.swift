@@ -5,10 +5,10 @@ import SidecarProtocol
 
 struct Ps: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Show what mesh apply keeps running, and how each last run ended.",
+        abstract: "Show the managed workloads, and how each last run ended.",
         discussion: """
             In a domain it lists the instances of all hosts, from the state that they share; in JSON those of other hosts \
-            have a member host. The words of a program on another host are in mesh logs and mesh history.
+            have a member host. The output of a program on another host is in mesh logs and mesh history.
 
             Exit codes: 0 all run that should; 1 one doesn't.
             """)
@@ -24,7 +24,7 @@ struct Ps: Verb {
             return Answer(
                 text: options.json
                     ? "\(JSON.object(["workloads": .list([])]))\n"
-                    : "Nothing is kept here. mesh apply FILE keeps a program running.\n")
+                    : "No workload is managed here. mesh apply FILE keeps a program running.\n")
         }
         if wide, let hosts = try DomainHosts(runner) {
             try hosts.waitUntilHeard()

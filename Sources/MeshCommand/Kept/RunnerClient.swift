@@ -128,7 +128,7 @@ final class RunnerClient {
             throw Complaint("\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
         }
         guard status == 0 else {
-            throw Complaint("mesh-runner can't serve", fix: "correct what it says above")
+            throw Complaint("mesh-runner can't serve", fix: "correct the errors above")
         }
     }
 }

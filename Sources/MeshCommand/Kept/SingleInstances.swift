@@ -50,7 +50,7 @@ struct SingleInstances {
             if let trouble = try SingleInstances.wait(after: before, runner) {
                 outcomes.fail(slot.workload, "\(name) \(trouble)", fix: "see mesh ps, and mesh logs \(slot)")
             } else {
-                outcomes.add(slot.workload, "\(name) was started anew")
+                outcomes.add(slot.workload, "\(name) was restarted")
             }
         }
     }

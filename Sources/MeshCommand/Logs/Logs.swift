@@ -5,12 +5,12 @@ import SidecarProtocol
 
 struct Logs: ParsableCommand {
     static let configuration = CommandConfiguration(
-        abstract: "Print what workloads without a terminal have said, and how they ended.",
+        abstract: "Print the output of workloads, and how they ended.",
         discussion: """
-            Of workloads that keep a log (log: 10mb in the config file, or --log 10mb), whether they run or have \
-            ended. What the program said, on either of its streams, is printed as it was; losses and the end stand on \
-            standard error. In a domain all hosts are asked, and their lines are merged by time. Of several workloads each line \
-            has the name and the host in front.
+            Covers workloads that keep a log (log: 10mb in the config file, or --log 10mb), whether they run or have \
+            ended. Both of the program's streams are printed unchanged; notes on losses and its end \
+            go to standard error. In a domain all hosts are asked, and their lines are merged by time. With several workloads each \
+            line begins with the name and the host.
 
             Exit codes: 0 printed; 1 there is no such log, or a host doesn't answer.
             """)
@@ -18,11 +18,11 @@ struct Logs: ParsableCommand {
     @Argument(
         help: ArgumentHelp(
             "NAME or NAMESPACE/NAME as mesh ps shows it, a project, a pattern such as 'shop/w*', or a file that was applied. "
-                + "Without any: the compose project of this folder, or all.", valueName: "workload"),
+                + "Without any: the compose project of this directory, or all.", valueName: "workload"),
         completion: .workloads)
     var workloads: [String] = []
 
-    @Flag(name: .shortAndLong, help: "Go on as more comes, until the workload ends.") var follow = false
+    @Flag(name: .shortAndLong, help: "Follow the output until the workload ends.") var follow = false
 
     @Option(
         name: [.customShort("n", allowingJoined: true), .customLong("tail"), .customLong("lines")],
@@ -35,7 +35,7 @@ struct Logs: ParsableCommand {
     @Flag(name: .shortAndLong, help: "Begin each line with its time.") var timestamps = false
 
     @Option(
-        help: "Only what came on one stream: stdout or stderr.", completion: .list(["stdout", "stderr"]))
+        help: "Only one stream: stdout or stderr.", completion: .list(["stdout", "stderr"]))
     var only: Stream?
 
     enum Stream: String, ExpressibleByArgument {
@@ -48,12 +48,12 @@ struct Logs: ParsableCommand {
     @Option(help: ArgumentHelp("Only lines that match, as for grep -E.", valueName: "pattern")) var grep:
         String?
 
-    @Flag(name: .shortAndLong, help: "With --grep: small and capital letters are alike.") var ignoreCase =
+    @Flag(name: .shortAndLong, help: "With --grep: ignore case.") var ignoreCase =
         false
 
     @Flag(
         inversion: .prefixedNo,
-        help: "Name and host in front of each line; without this, where several are meant.")
+        help: "Begin each line with name and host; the default for several workloads.")
     var prefix: Bool?
 
     @OptionGroup var hosts: ViewOptions
@@ -159,7 +159,7 @@ struct Logs: ParsableCommand {
         let instances = (try? Instance.all(in: paths)) ?? []
         if instances.contains(where: { $0.isCalled(name) }) {
             throw Complaint(
-                "\(name) keeps no log: what it says is where it was started",
+                "\(name) keeps no log: its output goes to where it was started",
                 fix: "start it without a terminal and with --log 10mb, or log: 10mb in its file")
         }
         let near = Spelling.nearest(

@@ -60,7 +60,7 @@ struct HostFigures {
         var text = MetricLines()
         let machine = json
         func value(_ key: String) -> Double? { machine[key].integer.map(Double.init) }
-        text.add("mesh_host_disk_bytes", "Size of the disk of the state folder.", value("disk_bytes"))
+        text.add("mesh_host_disk_bytes", "Size of the disk of the state directory.", value("disk_bytes"))
         text.add("mesh_host_disk_free_bytes", "Room on that disk.", value("disk_free_bytes"))
         text.add("mesh_host_memory_bytes", "Memory of the machine.", value("memory_bytes"))
         text.add(
@@ -84,7 +84,7 @@ struct HostFigures {
         }
         for trouble in troubles where trouble.host == machine["host"].text {
             text.add(
-                "mesh_trouble", "A trouble of this host, as alerts tell it.", 1,
+                "mesh_trouble", "A problem of this host, as alerts report it.", 1,
                 ["kind": trouble.kind.rawValue, "name": trouble.name])
         }
         for workload in kept where workload.state != .stopped { add(workload, to: &text) }

@@ -3,11 +3,11 @@ import SidecarProtocol
 
 struct NodeReload: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "reload", abstract: "Take over what changed in the node's config file, while it runs.",
+        commandName: "reload", abstract: "Apply a changed config file to the running node.",
         discussion: """
             Seeds and addresses to listen at that the file no longer names are closed, new ones opened; \
-            connections that both name go on.
-            Exit codes: 0 taken over, or no node runs (the next one reads the file); 1 refused, and the old \
+            other connections stay open.
+            Exit codes: 0 applied, or no node runs (the next one reads the file); 1 refused, and the old \
             configuration stays.
             """)
 
@@ -22,7 +22,7 @@ struct NodeReload: Verb {
             case .message(.refused(let reason)):
                 let lines = reason.split(separator: "\n").joined(separator: "; ")
                 throw Complaint(
-                    "the node refuses: \(lines)", fix: "correct what is named; the old configuration stays")
+                    "the node refuses: \(lines)", fix: "correct the errors; the old configuration stays")
             // What it was about to say to us anyhow.
             case .message: continue
             case .end, .silence, .malformed:

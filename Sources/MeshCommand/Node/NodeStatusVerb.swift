@@ -3,7 +3,7 @@ import SidecarProtocol
 
 struct NodeStatusVerb: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "status", abstract: "Show whether mesh-node runs, and what it holds.",
+        commandName: "status", abstract: "Show the status of mesh-node.",
         discussion: "Exit codes: 0 it runs; 1 it doesn't (the next launch starts it), or doesn't answer.")
 
     @OptionGroup var options: ReportOptions

@@ -5,7 +5,7 @@ struct NodeStop: Verb {
     static let configuration = CommandConfiguration(
         commandName: "stop", abstract: "End mesh-node, and wait until it has ended.",
         discussion: """
-            Workloads that run go on with the peers that they know; the next launch starts a node again.
+            Running workloads keep the peers that they know; the next launch starts a node again.
             Exit codes: 0 no node runs any more; 1 it refuses, or still runs after ten seconds.
             """)
 

@@ -13,7 +13,7 @@ struct Page: ParsableCommand {
             Exit codes: 1 the port can't be listened on.
             """)
 
-    @Option(help: "The port on 127.0.0.1; a free one without it.") var port: UInt16?
+    @Option(help: "The port on 127.0.0.1; a free one by default.") var port: UInt16?
 
     @OptionGroup var options: ReportOptions
 

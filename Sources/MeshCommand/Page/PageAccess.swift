@@ -24,7 +24,7 @@ struct PageAccess {
         self.announce = announce
         let first = try PageAccess.secret()
         guard word.update({ $0 = Array(first.utf8) }) != nil else {
-            throw Complaint("the page's word can't be kept: \(errorText(errno))", fix: "free some memory")
+            throw Complaint("the page's token can't be saved: \(errorText(errno))", fix: "free some memory")
         }
         announce(first, true)
     }

@@ -3,13 +3,13 @@ import SidecarProtocol
 
 struct Ping: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Say how the workloads here reach another one: path, session, round trip, verdicts.",
+        abstract: "Test how this host's workloads reach another one: path, session, round trip, verdicts.",
         discussion: """
             Each running workload that names it in its calls, or that it calls, is asked; its sidecar opens a \
             session where there is none, and measures the round trip inside it. No flow is opened.
 
             Exit codes: 0 reached, and a port is permitted; 3 reached, and every port is denied; 1 not reached, \
-            or nobody here has to do with it.
+            or no workload here is its peer.
             """)
 
     @Argument(help: "NAME or NAMESPACE/NAME; without a namespace, that of the workload that asks.")
@@ -57,7 +57,7 @@ struct Ping: Verb {
         guard !reports.isEmpty else {
             throw Complaint(
                 "no workload that runs here calls \(target), or is called by it",
-                fix: "see mesh status for who runs, and mesh explain for what is permitted")
+                fix: "see mesh status for running workloads, and mesh explain for permissions")
         }
         let exitCode = reports.map(\.exitCode).min { Ping.rank($0) < Ping.rank($1) } ?? 1
         if options.json {

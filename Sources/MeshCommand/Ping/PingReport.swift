@@ -58,7 +58,7 @@ struct PingReport {
             ])
         }
         if told["unsealed"].bool == true {
-            facts.add(["bytes", "of TCP stay inside this host's kernel, and aren't sealed there"])
+            facts.add(["bytes", "of TCP stay inside this host's kernel, and aren't encrypted there"])
         }
         facts.add([
             "peer",

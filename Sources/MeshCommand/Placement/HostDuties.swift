@@ -7,8 +7,8 @@ import SidecarProtocol
 
 struct Cordon: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Have a host of the domain keep what it runs, and take nothing more.",
-        discussion: "Exit codes: 0 done; 1 there is no such host, or this one may not say so.")
+        abstract: "Stop placing new workloads on a host.",
+        discussion: "Exit codes: 0 done; 1 there is no such host, or this one has no right to change it.")
 
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
@@ -18,8 +18,8 @@ struct Cordon: Verb {
 
 struct Uncordon: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Have a host take work again, after mesh hosts cordon or mesh hosts drain.",
-        discussion: "Exit codes: 0 done; 1 there is no such host, or this one may not say so.")
+        abstract: "Place workloads on a host again, after mesh hosts cordon or mesh hosts drain.",
+        discussion: "Exit codes: 0 done; 1 there is no such host, or this one has no right to change it.")
 
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
     @OptionGroup var options: ReportOptions
@@ -29,21 +29,21 @@ struct Uncordon: Verb {
 
 struct Drain: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Have other hosts take over what a host runs, before it is shut down.",
+        abstract: "Move a host's workloads to other hosts, so that it can be shut down.",
         discussion: """
-            Each program ends there once another one is ready elsewhere. What no other host may have goes on, and is \
-            told with the reasons. What must never run twice ends there first, and goes nowhere while the host doesn't \
+            Each instance stops there once its replacement is ready elsewhere. A workload with no other eligible host keeps \
+            running, and is listed with the reasons. An exclusive workload stops there first, and doesn't move while the host doesn't \
             answer, unless --off says that it is off.
 
-            Services with volumes move with their data. With --off they start with their newest copies, whose ages are told. \
-            One without such a copy waits, and begins only where you name it: --accept-age 30m shop/db with an older copy, \
-            --empty shop/db with none. Its old host keeps what it has.
+            Services with volumes move with their data. With --off they start with their newest copies, whose ages are \
+            printed. One without such a copy waits until you name it: --accept-age 30m shop/db with an older copy, \
+            --empty shop/db with none. Its old host keeps its data.
 
             Exit codes: 0 nothing runs there any more; 1 something does.
             """)
 
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
-    @Flag(help: "It is off, and stays so: what must never run twice may begin elsewhere.") var off = false
+    @Flag(help: "The host is off, and stays off: exclusive workloads may start elsewhere.") var off = false
     @Flag(
         help:
             "With --off: start from copies though most hosts don't answer, and this one may be the one that is cut off."
@@ -111,7 +111,7 @@ struct Drain: Verb {
             }
             let advice =
                 try HostDuty.isAlive(host, hosts)
-                ? "" : Table.visible("If \(host) is off for good: mesh hosts drain \(host) --off") + "\n"
+                ? "" : Table.visible("If \(host) is permanently off: mesh hosts drain \(host) --off") + "\n"
             return try withOwnWork(
                 Answer(text: answer.text, exitCode: 1, warning: reasons.joined() + advice), hosts)
         }
@@ -168,12 +168,12 @@ struct Drain: Verb {
 
 struct Label: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Say what a host has, for the key hosts of config files: disk=ssd.",
+        abstract: "Set a host's labels, such as disk=ssd, for the config key hosts.",
         discussion: """
             zone=eu-west-1a, or topology.kubernetes.io/zone=…, also says where it stands: callers prefer instances of \
             their own zone.
 
-            Exit codes: 0 done; 1 there is no such host, or this one may not say so.
+            Exit codes: 0 done; 1 there is no such host, or this one has no right to change it.
             """)
 
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String

@@ -32,7 +32,7 @@ struct OwnedNames {
             throw Complaint(
                 "this host wasn't invited to run \(barred.map(\.description).joined(separator: ", ")); nothing was changed",
                 fix:
-                    "apply it on the host that invited this one, or join anew by a code that permits it: mesh invite"
+                    "apply it on the host that invited this one, or join again by a join token that permits it: mesh invite"
                     + " --may-run, and mesh join --leave")
         }
     }

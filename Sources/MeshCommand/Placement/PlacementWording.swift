@@ -40,7 +40,7 @@ extension HostAnswer.Obstacle {
         case .duty(let duty): "it is \(duty.rawValue)"
         case .home(let home): "it must not run twice, and stays on \(home)"
         case .condition(let condition): "it isn't \(condition.spelling)"
-        case .volume(let volume, let hosts): "the volume \(volume) lies on \(hosts.joined(separator: ", "))"
+        case .volume(let volume, let hosts): "the volume \(volume) is on \(hosts.joined(separator: ", "))"
         }
     }
 }
@@ -108,7 +108,7 @@ extension DomainHosts {
 
     private func wording(of state: Holdup.Needed, _ need: Need) throws(Complaint) -> String {
         switch state {
-        case .unknown: return scope == .host ? "isn't kept here" : "the domain doesn't have"
+        case .unknown: return scope == .host ? "isn't managed here" : "the domain doesn't have"
         case .stopped: return "was stopped"
         case .circular: return "waits for this one"
         case .waits: return "waits itself"

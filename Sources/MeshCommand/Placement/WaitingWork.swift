@@ -98,7 +98,7 @@ struct WaitingWork {
         let command = "mesh hosts drain \(work.home) --off" + (isMinority ? " --yes" : "")
         guard !work.volumes.isEmpty else {
             reason = "it must never run twice, and was to run on \(work.home), which \(gone)"
-            advice = ["if \(work.home) is off for good, this starts it elsewhere: \(command)"]
+            advice = ["if \(work.home) is permanently off, this starts it elsewhere: \(command)"]
             return
         }
         let group = try hosts.groups().first { $0.workloads.contains(work.workload.description) }
@@ -136,7 +136,7 @@ struct WaitingWork {
             return [
                 "\(copy.host) has a copy, which \(copies.wording(of: copy)); if \(work.home) is off, this starts it there,"
                     + " without what was written since: \(command)",
-                "if \(work.home) is lost for good, this does the same and ends its rights: mesh hosts remove \(work.home)",
+                "if \(work.home) is permanently lost, this does the same and ends its rights: mesh hosts remove \(work.home)",
             ]
         }
         let newer = copies.all.first { $0.held != nil && $0.standing == .silent }.map {

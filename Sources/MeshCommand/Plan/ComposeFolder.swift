@@ -55,7 +55,7 @@ struct ComposeFolder {
             folder = self.folder(of: folder)
         }
         throw Complaint(
-            "no file is named, and neither this folder nor one above it has a compose.yaml",
+            "no file is named, and neither this directory nor one above it has a compose.yaml",
             fix: "name a file",
             exitCode: 64)
     }

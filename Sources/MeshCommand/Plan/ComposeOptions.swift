@@ -21,6 +21,6 @@ struct ComposeOptions: ParsableArguments {
     @Option(
         name: .shortAndLong,
         help: ArgumentHelp(
-            "The namespace of a compose file's services; otherwise its folder's name.", valueName: "name"))
+            "The namespace of a compose file's services; otherwise its directory's name.", valueName: "name"))
     var projectName: String?
 }

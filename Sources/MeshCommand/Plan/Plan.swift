@@ -7,11 +7,11 @@ import SidecarProtocol
 
 struct Plan: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Say what becomes of each line of a compose file or manifest, and run nothing.",
+        abstract: "Show how each line of a compose file or manifest is handled, without running it.",
         discussion: """
-            A line is done as written, or otherwise, or has no effect here, or is refused, with what to do instead. Below \
-            stand the workloads, with whom they may call. Without a file it is the compose file of this folder. Of other \
-            files it says what can't be had as written.
+            Each line works as written, works differently, has no effect, or is refused with an alternative. \
+            The workloads follow, with their callees. The default is the compose file of this directory. For other \
+            kinds of files it lists the lines that can't run as written.
 
             The text hides values that sops has decrypted; --json has them, and all variables. No secret's command runs.
 

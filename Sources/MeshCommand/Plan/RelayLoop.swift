@@ -71,7 +71,7 @@ final class RelayLoop {
         guard count == 1 else { return true }
         let text = String(decoding: bytes[..<size], as: UTF8.self)
         guard let callee = RelayLoop.resolve(text) else {
-            StandardError.write("the name of \(text) isn't answered\n")
+            StandardError.write("the name of \(text) doesn't resolve\n")
             exit(1)
         }
         callees[descriptors[0]] = callee

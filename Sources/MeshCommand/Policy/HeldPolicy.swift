@@ -22,8 +22,8 @@ enum HeldPolicy {
                 if !policies.contains(where: { $0.head == policy.head }) { policies.append(policy) }
             } catch {
                 throw Complaint(
-                    "\(path) can't be believed: \(error)",
-                    fix: "end the node and remove it; a neighbour tells of it again, or sign anew")
+                    "\(path) can't be verified: \(error)",
+                    fix: "end the node and remove it; a neighbour tells of it again, or sign again")
             }
         }
         return policies
@@ -109,7 +109,7 @@ struct PolicyDraft {
     /// What the operator should know of it besides.
     var notes: [String] {
         let over =
-            dropped.isEmpty ? [] : ["left out, since their time is over: \(dropped.joined(separator: ", "))"]
+            dropped.isEmpty ? [] : ["left out, since they have expired: \(dropped.joined(separator: ", "))"]
         return over + joins
     }
 

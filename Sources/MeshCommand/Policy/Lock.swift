@@ -6,10 +6,10 @@ struct Lock: Verb {
     static let configuration = CommandConfiguration(
         abstract: "Stop all flows from and to an identity for a time, at once.",
         discussion: """
-            Signs the policy in force anew, with the lock added (needs this host's policy key). A lock of the \
-            same identity that is there already gets the new time.
+            Adds the lock to the policy, and signs it (needs this host's policy key). An existing \
+            lock of the same identity gets the new time.
 
-            Exit codes: 0 in force here; 1 not signed, not taken, or a sidecar here doesn't decide by it yet.
+            Exit codes: 0 in force here; 1 not signed, not taken, or a sidecar here doesn't enforce it yet.
             """)
 
     @Argument(
@@ -17,7 +17,7 @@ struct Lock: Verb {
     var identity: String
 
     @Option(help: "For how long: 90s, 10m, 2h or 7d.") var ttl: String
-    @Option(help: "For people: records and mesh policy show print it.") var reason = ""
+    @Option(help: "A note that records and mesh policy show print.") var reason = ""
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
@@ -50,8 +50,8 @@ struct Unlock: Verb {
     static let configuration = CommandConfiguration(
         abstract: "End a lock before its time.",
         discussion: """
-            Exit codes: 0 in force here; 1 there is no such lock, or not signed, not taken, or a sidecar here \
-            doesn't decide by it yet.
+            Exit codes: 0 in force here; 1 there is no such lock, or not signed, not taken, or a sidecar \
+            here doesn't enforce it yet.
             """)
 
     @Argument(help: "As it was given to mesh policy lock.", completion: .workloads) var identity: String

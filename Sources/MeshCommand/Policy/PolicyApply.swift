@@ -7,19 +7,20 @@ struct PolicyApply: Verb {
         discussion: """
             It gets the next epoch and takes the place of the one in force. Revocations, and locks that still \
             hold, stay even where the file doesn't name them, unless --replace is given. The node hands it to every sidecar here and to the \
-            nodes it knows; this command waits until all sidecars of this host decide by it.
+            nodes it knows; this command waits until all sidecars of this host enforce it.
 
-            Exit codes: 0 in force here; 1 not signed, not taken, or a sidecar here doesn't decide by it yet; \
+            Exit codes: 0 in force here; 1 not signed, not taken, or a sidecar here doesn't enforce it yet; \
             2 the file is wrong, and nothing has changed.
             """)
 
     @OptionGroup var source: PolicyFileArgument
-    @Flag(name: .customLong("dry-run"), help: "Sign and send nothing; say what would change.") var dry = false
+    @Flag(name: .customLong("dry-run"), help: "Show the changes without signing or sending anything.")
+    var dry = false
     @Flag(help: "Take the file as it is: revocations and locks that it doesn't name end.") var replace = false
     @Flag(
         help: """
-            Only where several policies hold together, which were signed on hosts that hadn't heard of each other. Every \
-            new one takes their place, with or without this.
+            Require that there are conflicting policies. Every new policy \
+            replaces them, with or without this flag.
             """)
     var settle = false
     @Option(help: "Seconds to wait for this host's sidecars.") var within: Int = 10
@@ -41,7 +42,7 @@ struct PolicyApply: Verb {
         }
         let draft = try PolicyDraft(file, following: paths)
         guard !settle || draft.held.count > 1 else {
-            throw Complaint("no two policies stand against each other here", fix: "leave --settle out")
+            throw Complaint("no two policies conflict here", fix: "leave --settle out")
         }
         notes += draft.notes
         let rollout = try PolicyRollout(try draft.signed(), paths, within: within)

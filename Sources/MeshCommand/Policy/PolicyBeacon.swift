@@ -14,7 +14,7 @@ struct PolicyBeacon: ParsableCommand {
             Exit codes: 0 so many were sent; 1 there is no key, or the node refuses its beacons.
             """)
 
-    @Option(help: "The file of the key to sign with: 32 bytes; this host's policy key, without it.")
+    @Option(help: "The file of the key to sign with: 32 bytes; this host's policy key by default.")
     var key: String?
 
     @Option(help: "Seconds between beacons.") var every: UInt64 = 10

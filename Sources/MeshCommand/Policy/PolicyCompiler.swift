@@ -167,7 +167,7 @@ struct PolicyCompiler {
             }
         default:
             throw ConfigurationProblem(
-                line: value.line, "the key \"\(key)\" stands more than once", fix: "keep one of them")
+                line: value.line, "the key \"\(key)\" appears more than once", fix: "keep one of them")
         }
     }
 
@@ -268,7 +268,7 @@ extension PolicyCompiler {
             item, known: ["identity", "until", "ttl", "reason"], what: "an entry of locks", example: example)
         guard let identity = values["identity"] else {
             throw ConfigurationProblem(
-                line: item.line, "an entry of locks doesn't say whom", fix: "write \(example)")
+                line: item.line, "an entry of locks names no workload", fix: "write \(example)")
         }
         let pattern = try PolicyGrammar.pattern(identity, "identity", trustDomain: trustDomain)
         let until: WallTime

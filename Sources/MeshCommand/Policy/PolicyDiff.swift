@@ -3,12 +3,12 @@ import ArgumentParser
 struct PolicyDiff: Verb {
     static let configuration = CommandConfiguration(
         commandName: "diff",
-        abstract: "Say what a policy file would change of what the policy in force says.",
+        abstract: "Compare a policy file with the policy in force.",
         discussion: """
-            Rules that come and go, pairs of workloads that run here whose verdict changes, and live flows that \
-            would be cut. Without a file: what the policy in force changes against none.
+            Lists added and removed rules, pairs of workloads that run here whose verdict changes, and live flows that \
+            would be cut. Without a file it compares the policy in force with none.
 
-            Exit codes: 0 nobody who runs here would notice; 3 somebody would; 1 it can't be said; 2 the file is \
+            Exit codes: 0 no workload here is affected; 3 some are; 1 unknown; 2 the file is \
             wrong.
             """)
 

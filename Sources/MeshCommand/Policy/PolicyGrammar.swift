@@ -59,7 +59,7 @@ enum PolicyGrammar {
             let pattern = try pattern(text, trustDomain: trustDomain)
             guard case .exactly(let space) = pattern.namespace, case .exactly(let name) = pattern.name else {
                 throw ConfigurationError(
-                    "\"\(text)\" is a pattern, and a revocation is for ever",
+                    "\"\(text)\" is a pattern, and a revocation is permanent",
                     fix: "name each identity, or lock the pattern")
             }
             return .identity(try ConfigurationGrammar.workload(namespace: space, name: name))

@@ -43,7 +43,7 @@ struct PolicyKey {
         key = SigningKeyPair(seed: try KeyFiles.key(keyFile))
         guard FileStatus(certificateFile) != nil else {
             throw Complaint(
-                "the policy key of this host isn't certified yet: have its request signed, and take what comes back by"
+                "the policy key of this host isn't certified yet: have its request signed, and install the result by"
                     + " --install", fix: "")
         }
         let bytes = try FileContent.read(certificateFile, atMost: Limits.certificateBytesMaximum + 1)

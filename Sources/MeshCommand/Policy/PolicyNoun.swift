@@ -5,10 +5,10 @@ import SidecarProtocol
 struct PolicyNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "policy",
-        abstract: "Try, sign and put in force the policy of this trust domain.",
+        abstract: "Test, sign and apply the policy of this trust domain.",
         discussion: """
-            A policy stands beside the workloads' own configurations: it can take away what they allow, and \
-            with unmatched: deny it must allow it, too. Signing needs this host's policy key (mesh trust \
+            A policy applies on top of the workloads' own configurations. It can deny flows that they allow, \
+            and with unmatched: deny each flow needs an allow rule, too. Signing needs this host's policy key (mesh trust \
             policy-key).
             """,
         subcommands: [

@@ -4,19 +4,20 @@ import SidecarProtocol
 struct PolicyTest: Verb {
     static let configuration = CommandConfiguration(
         commandName: "test",
-        abstract: "Check a policy file, and rehearse it with what runs here. Changes nothing.",
+        abstract: "Check a policy file against this host's workloads, without applying it.",
         discussion: """
-            With FROM and TO:PORT it says what the policy says about that flow, by the certificates of those \
+            With FROM and TO:PORT it prints the policy's verdict on that flow, by the certificates of those \
             workloads where they run here, and else by their names alone. Without, it says which live flows the \
-            policy would cut. The workloads' own configurations are mesh explain's to judge.
+            policy would cut. mesh explain also covers the workloads' own configurations.
 
             Exit codes: 0 the file can be used, and allows that flow, or cuts none that lives; 3 it denies that \
             flow, or would cut one that lives; 2 the file is wrong.
             """)
 
     @OptionGroup var source: PolicyFileArgument
-    @Argument(help: "Who calls: NAME or NAMESPACE/NAME.", completion: .workloads) var from: String?
-    @Argument(help: ArgumentHelp("Whom, and where: web:8080 or shop/web:53/udp.", valueName: "to:port"))
+    @Argument(help: "The caller: NAME or NAMESPACE/NAME.", completion: .workloads) var from: String?
+    @Argument(
+        help: ArgumentHelp("The callee and its port: web:8080 or shop/web:53/udp.", valueName: "to:port"))
     var to: String?
     @OptionGroup var options: ReportOptions
 

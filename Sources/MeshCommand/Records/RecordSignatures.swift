@@ -164,7 +164,7 @@ struct RecordSignatures {
         }
         found(
             .untrusted, file, number,
-            "who signed isn't proved: \(failure.map { "\($0)" } ?? "no trust domain"); where the domain's roots "
+            "the signer isn't proved: \(failure.map { "\($0)" } ?? "no trust domain"); where the domain's roots "
                 + "have changed since, give the trust bundle of that time by --bundle")
         return nil
     }

@@ -7,8 +7,8 @@ struct RecordsOptions: ParsableArguments {
     @Option(
         name: .customLong("records"),
         help: ArgumentHelp(
-            "Another folder of records to read too, such as another user's or one copied from another host; "
-                + "may be repeated.", valueName: "folder"),
+            "Another directory of records to read too, such as another user's or one copied from another host; "
+                + "may be repeated.", valueName: "dir"),
         completion: .directory)
     var folders: [String] = []
 

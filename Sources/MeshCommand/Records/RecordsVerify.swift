@@ -5,12 +5,12 @@ import SidecarProtocol
 struct RecordsVerify: Verb {
     static let configuration = CommandConfiguration(
         commandName: "verify",
-        abstract: "Say whether records files are as their sidecars wrote them.",
+        abstract: "Check records files for tampering.",
         discussion: """
             Each line carries a hash over itself and the line before, over rotated files too: a line that was \
             changed, taken out, put in or moved is found, with its file and number. The sidecar signs the chain \
             when it begins, every 64 lines or each minute, and at its end, with the certificate that it has \
-            then: so a series that was written anew is found too, and who wrote it is proved. The last lines of \
+            then: so a rewritten series is found too, and its signer is proved. The last lines of \
             a sidecar that was killed are unsigned, and lines cut off behind the last signature aren't seen \
             (of a workload that runs, its sidecar is asked how many it wrote): a note says so, and with \
             --strict it counts as a finding.
@@ -22,7 +22,7 @@ struct RecordsVerify: Verb {
     @Argument(
         help: """
             A records file, whose older ones beside it are checked too; or the records of NAME, NAMESPACE/NAME \
-            or an instance. All of this user's without it.
+            or an instance. By default all of this user's.
             """, completion: .workloads)
     var subject: String?
 
@@ -62,7 +62,7 @@ struct RecordsVerify: Verb {
             do { return try TrustBundle(canonical: bytes) } catch {
                 throw Complaint(
                     "\(path) isn't a trust bundle: \(error)",
-                    fix: "name a copy of a state folder's trust/bundle",
+                    fix: "name a copy of a state directory's trust/bundle",
                     exitCode: 2)
             }
         }
@@ -216,7 +216,7 @@ struct SeriesVerdict {
         case .torn: return "a part of a line: cut off, or torn when the sidecar or the machine died"
         case .begunAnew:
             return
-                "the chain begins anew: lines are missing, or a replaced sidecar didn't find where to go on"
+                "the chain starts over: lines are missing, or a replaced sidecar didn't find where to go on"
         }
     }
 
@@ -232,7 +232,7 @@ struct SeriesVerdict {
                 "the oldest line's content can't be proved: files before it were dropped in due course")
         }
         if signatures.count > 0, !signatures.isAnybodyKnown {
-            notes.append("who signed isn't proved: there is no trust bundle here; give one by --bundle")
+            notes.append("the signer isn't proved: there is no trust bundle here; give one by --bundle")
         }
         let isSigned = signatures.count > 0 || signatures.isAnybodyKnown
         if chain.lines > 0, isSigned, !signatures.isEnded, !lacksEnd {

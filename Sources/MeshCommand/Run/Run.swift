@@ -8,12 +8,12 @@ import SidecarProtocol
 
 struct Run: ParsableCommand {
     static let configuration = CommandConfiguration(
-        abstract: "Run a service once at this terminal, mostly with another command.",
+        abstract: "Run a service once at this terminal, usually with another command.",
         discussion: """
-            It has the service's image, variables, volumes and name, and may call whom the service may, and the running \
-            service by its name. Nobody calls it, and no port leads to it. The service is one of the compose file of this \
-            folder, whatever its profiles, or one that mesh apply keeps. What it \
-            needs has to run: mesh apply. Where this host may not run it, or its data is elsewhere, it runs on a host that may.
+            It has the service's image, variables, volumes and name, and may call the service's callees and \
+            the running service itself. Nobody calls it, and no port leads to it. The service is one of the compose file of this \
+            directory, whatever its profiles, or a managed workload. Start \
+            its dependencies first with mesh apply. Where this host may not run it, or its data is elsewhere, it runs on a host that may.
 
             Exit codes: the program's own, or it ends by the program's signal; 125 mesh failed; 126 the program can't be \
             executed; 127 it isn't found.
@@ -106,7 +106,7 @@ struct Run: ParsableCommand {
         }
         guard let runner = try RunnerClient.ofKept(place) else {
             throw Complaint(
-                "no compose file here has a service \"\(service)\", and nothing is kept",
+                "no compose file here has a service \"\(service)\", and no managed workload has that name",
                 fix: "name the file by -f", exitCode: Exec.ownFailure)
         }
         let name = try KeptNames.workloads(
@@ -115,7 +115,7 @@ struct Run: ParsableCommand {
             let configuration = wish.readConfiguration()
         else {
             throw Complaint(
-                "what is kept of \(name) can't be read", fix: "apply its file again",
+                "the spec of \(name) can't be read", fix: "apply its file again",
                 exitCode: Exec.ownFailure)
         }
         return (configuration, wish.folder)
@@ -142,7 +142,7 @@ struct Run: ParsableCommand {
         defer { if file >= 0 { close(file) } }
         guard file >= 0, writeAll(file, Array(text.utf8)), rename(draft, path) == 0 else {
             throw Complaint(
-                "\(path) can't be written: \(errorText(errno))", fix: "check its folder",
+                "\(path) can't be written: \(errorText(errno))", fix: "check its directory",
                 exitCode: Exec.ownFailure)
         }
     }

@@ -23,7 +23,7 @@ enum CommandList {
 
         GROUPS:
           hosts               List, drain, label, back up and remove machines.
-          policy              Rule who may call whom on all machines; lock; split.
+          policy              Control access on all machines; lock; split.
           state               Back up, restore and repair the Redis-compatible store.
           image               Pull, import, update and remove images.
           volume              List, copy, move, back up and restore volumes.

@@ -21,7 +21,7 @@ struct FrameConnection: ~Copyable {
     init?(_ path: String, of name: String, frameBytesMaximum: Int) throws(Complaint) {
         self.frameBytesMaximum = frameBytesMaximum
         descriptor = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-        guard descriptor >= 0 else { throw FrameConnection.complaint("no socket can be had", errno) }
+        guard descriptor >= 0 else { throw FrameConnection.complaint("can't create a socket", errno) }
         guard !connectUnix(descriptor, to: path) else { return }
         // What follows ends this value, and `deinit` closes the socket: a second close could be of another's.
         let code = errno

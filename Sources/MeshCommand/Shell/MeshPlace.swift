@@ -8,12 +8,12 @@ import SystemIO
 struct PlaceOptions: ParsableArguments {
     @Option(
         name: .customLong("runtime-dir"),
-        help: "The runtime folder to look into, such as /run/user/1000/mesh; the caller's own without it.")
+        help: "The runtime directory to look into, such as /run/user/1000/mesh; yours by default.")
     var runtimeFolder: String?
 
     @Option(
         name: .customLong("state-dir"),
-        help: "The state folder to look into; the caller's own without it.")
+        help: "The state directory to look into; yours by default.")
     var stateFolder: String?
 
     var paths: MeshPaths {

@@ -57,11 +57,14 @@ enum WrongVerb {
     /// What docker, kubectl and systemctl call it.
     private static let elsewhere: [String: String] = {
         let answers: [([String], String)] = [
-            (["ls", "list", "get", "info", "show"], "mesh status shows what runs, mesh ps what is kept"),
+            (
+                ["ls", "list", "get", "info", "show"],
+                "mesh status shows running workloads, mesh ps the managed ones"
+            ),
             (["inspect", "describe"], "use mesh status NAME"),
             (
                 ["kill", "delete", "terminate"],
-                "use mesh stop NAME for what mesh apply keeps, mesh shutdown NAME for all else"
+                "use mesh stop NAME for managed workloads, mesh shutdown NAME for all others"
             ),
             (
                 ["remove"],

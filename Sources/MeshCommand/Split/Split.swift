@@ -4,11 +4,11 @@ import SidecarProtocol
 
 struct Split: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Share the flows to a workload among its versions: mesh policy split web 1.4=95 2.0=5.",
+        abstract: "Divide a workload's flows among its versions: mesh policy split web 1.4=95 2.0=5.",
         discussion: """
-            For all callers of the domain: it signs the policy in force anew, with the shares added (needs this host's \
-            policy key). 2 is every version that begins so, such as 2.0 and 2.1.3. Shares are parts of their sum, \
-            whatever that is. Without shares it shows those that hold, and where flows have gone since.
+            Applies to all callers in the domain: it adds the shares to the policy, and signs it (needs this host's \
+            policy key). 2 matches versions such as 2.0 and 2.1.3. Shares are relative to \
+            their sum. Without shares it shows the current ones, and where flows have gone since.
 
             Exit codes: 0 in force here, or shown; 1 not signed, not taken, or there are no shares.
             """)

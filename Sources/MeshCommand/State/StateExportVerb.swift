@@ -15,7 +15,8 @@ struct StateExportVerb: Verb {
             """)
 
     @Argument(
-        help: "A workload with one replica here, or a replica's folder (/… or ./…).", completion: .workloads)
+        help: "A workload with one replica here, or a replica's directory (/… or ./…).",
+        completion: .workloads)
     var subject: String
 
     @Argument(help: "The file to write; it must not exist.", completion: .file())

@@ -9,15 +9,15 @@ struct StateImportVerb: Verb {
         commandName: "import",
         abstract: "Make a replica of a workload from an export.",
         discussion: """
-            The workload must have no state on this host; its next start finds what was exported, and merges it with \
+            The workload must have no state on this host; its next start finds the exported data, and merges it with \
             its other replicas'. An export belongs to one workload of one trust domain; --adopt takes another's.
 
-            A replica that the others refuse, since they have given it up, comes back with --anew: what the export \
-            shows is written again by a replica that is new to them. What they have stays as it is; what they have \
+            A replica that the others refuse, since they have given it up, comes back with --anew: a new replica \
+            writes the export's data again. Their own data stays, but data that they have \
             removed since comes back.
 
             --consistency makes a strong state of an eventual one, or the other way round. Each import of a strong state \
-            begins a new group, which other replicas join with empty folders.
+            begins a new group, which other replicas join with empty directories.
 
             Exit codes: 0 done; 1 it belongs to another workload, or can't be written; 2 the file isn't whole, or \
             there is a state already.
@@ -26,16 +26,16 @@ struct StateImportVerb: Verb {
     @Argument(help: "The workload, NAME or NAMESPACE/NAME.", completion: .workloads)
     var subject: String
 
-    @Argument(help: "What `mesh state export` wrote.", completion: .file())
+    @Argument(help: "A file of `mesh state export`.", completion: .file())
     var file: String
 
     @Flag(help: "Take the state of another workload, or of another trust domain.")
     var adopt = false
 
-    @Flag(help: "Write what the state shows as new changes, for replicas that refuse the old ones.")
+    @Flag(help: "Write the state's data as new changes, for replicas that refuse the old ones.")
     var anew = false
 
-    @Option(help: "strong or eventual: what its workload's config says; else as it was exported.")
+    @Option(help: "strong or eventual: as in its workload's config; by default as it was exported.")
     var consistency: StateContents.Kind?
 
     @OptionGroup var options: ReportOptions
@@ -79,7 +79,7 @@ struct StateImportVerb: Verb {
         let seed = UInt64.random(in: .min ... .max)
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: KeyFiles.exactNow())
         do { return try contents.anew(as: folder.replicaName(), at: now, seed: seed) } catch {
-            throw Complaint("\(file) can't be written anew: \(error)", fix: "update mesh, or check the disk")
+            throw Complaint("\(file) can't be written again: \(error)", fix: "update mesh, or check the disk")
         }
     }
 }

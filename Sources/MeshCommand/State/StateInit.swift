@@ -5,11 +5,11 @@ import StateFiles
 struct StateInit: Verb {
     static let configuration = CommandConfiguration(
         commandName: "init",
-        abstract: "Let a workload's strong state begin on this host.",
+        abstract: "Create a workload's strong state on this host.",
         discussion: """
             A state with `consistency: strong` begins once, with one replica that all others join. On a host that knows \
-            no others, or has invited them, the first one to start does so by itself. Elsewhere say it on one of them: two \
-            parts of a network could begin a state each otherwise.
+            no others, or has invited them, the first one to start does so by itself. In other cases run this on one host, \
+            since both sides of a partition could otherwise begin a state.
 
             Exit codes: 0 the next replica that starts here begins the state; 2 there is one already.
             """)

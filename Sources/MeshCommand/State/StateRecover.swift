@@ -7,15 +7,15 @@ import StateFiles
 struct StateRecover: Verb {
     static let configuration = CommandConfiguration(
         commandName: "recover",
-        abstract: "Begin a strong state anew from a replica that is left.",
+        abstract: "Rebuild a strong state from a surviving replica.",
         discussion: """
-            A strong state answers while more than half of its voting replicas are there. Where so many are lost for good \
-            that they never will be again, this makes a new group of what one replica on this host has. \
-            The price: whatever was answered and never came to this replica is gone.
+            A strong state answers while more than half of its voting replicas are up. If that majority is \
+            permanently lost, this makes a new group from one replica on this host. \
+            Acknowledged writes that never reached this replica are lost.
 
-            End all replicas of the workload first. Of several hosts, do it where the log goes furthest \
-            (`--dry-run` says how far), and there alone: replicas elsewhere join once their folders are moved away. The old \
-            folders stay on this host, under another name.
+            End all replicas of the workload first. With several hosts, run it where the log goes furthest \
+            (`--dry-run` says how far), and there alone: replicas elsewhere join once their directories are moved away. The old \
+            directories stay on this host, under another name.
 
             Exit codes: 0 done; 1 the state can't be read or written; 2 there is no such state, or it is in use.
             """)
@@ -44,7 +44,7 @@ struct StateRecover: Verb {
             var log = try StateLogRun("\(folder)/slot-0", StateLogConfiguration(group: files, fsync: .none))
             try StateBeginning(kind: .strong, files: files).write(contents, to: &log, beneath: folder)
             report =
-                "\(workload) begins anew with what \(slot) had, to \(place); start it\n"
+                "\(workload) starts over with the data of \(slot), up to \(place); start it\n"
                 + moved.map { "kept: \($0)\n" }.joined()
         }
         let json = JSON.object([
@@ -83,7 +83,7 @@ struct StateRecover: Verb {
             guard FileStatus(target) == nil else { continue }
             guard rename(folder, target) == 0 else {
                 throw Complaint(
-                    "\(folder) can't be moved: \(errorText(errno))", fix: "check its folder's owner")
+                    "\(folder) can't be moved: \(errorText(errno))", fix: "check its directory's owner")
             }
             return target
         }

@@ -4,16 +4,17 @@ import ReplicatedState
 struct StateRepair: Verb {
     static let configuration = CommandConfiguration(
         commandName: "repair",
-        abstract: "Give up what lies behind the damage in a replica's log.",
+        abstract: "Truncate a replica's log at its first damaged record.",
         discussion: """
-            Everything before the damage is kept; files behind it stay under the name damaged-… . What other \
-            replicas have of the rest comes back when they meet. A write that only this replica had is lost.
+            Everything before the damage is kept; files behind it stay under the name damaged-… . Other \
+            replicas restore the rest, as far as they have it. A write that only this replica had is lost.
 
             Exit codes: 0 it opens now; 1 it can't be repaired; 2 there is no such state, or it is in use.
             """)
 
     @Argument(
-        help: "A workload with one replica here, or a replica's folder (/… or ./…).", completion: .workloads)
+        help: "A workload with one replica here, or a replica's directory (/… or ./…).",
+        completion: .workloads)
     var subject: String
 
     @OptionGroup var options: ReportOptions

@@ -15,7 +15,7 @@ struct StateSubject {
         if isPath {
             if let status = FileStatus(text), status.isFolder { return [text] }
             throw Complaint(
-                "there is no folder \(text) to be seen", fix: "name a workload, or a replica's folder",
+                "there is no directory \(text) to be seen", fix: "name a workload, or a replica's directory",
                 exitCode: 2)
         }
         let folder = paths.stateDataFolder(try workload())
@@ -23,7 +23,7 @@ struct StateSubject {
         guard !slots.isEmpty else {
             throw Complaint(
                 "\"\(text)\" has no state in \(folder)",
-                fix: "name a workload with `consistency: eventual` that ran here, or a replica's folder",
+                fix: "name a workload with `consistency: eventual` that ran here, or a replica's directory",
                 exitCode: 2)
         }
         return slots.map { "\(folder)/\($0)" }

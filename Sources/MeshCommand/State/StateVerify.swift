@@ -4,7 +4,7 @@ import ReplicatedState
 struct StateVerify: Verb {
     static let configuration = CommandConfiguration(
         commandName: "verify",
-        abstract: "Read a state's files, and say whether they are whole.",
+        abstract: "Check a state's files for damage.",
         discussion: """
             Every record and every piece of a snapshot has a checksum. A write that was interrupted at the end of \
             the log is no damage: it was never acknowledged, and the next start drops it. Nothing is changed.
@@ -14,7 +14,8 @@ struct StateVerify: Verb {
             """)
 
     @Argument(
-        help: "A workload, whose replicas on this host are all checked, or a replica's folder (/… or ./…).",
+        help:
+            "A workload, whose replicas on this host are all checked, or a replica's directory (/… or ./…).",
         completion: .workloads)
     var subject: String
 
@@ -25,7 +26,7 @@ struct StateVerify: Verb {
         let verdicts = try slots.map { (slot) throws(Complaint) in try StateVerdict(slot) }
         guard verdicts.contains(where: \.holdsState) else {
             throw Complaint(
-                "\(subject) holds no state", fix: "name a workload that has one, or a replica's folder",
+                "\(subject) holds no state", fix: "name a workload that has one, or a replica's directory",
                 exitCode: 2)
         }
         let isWhole = verdicts.allSatisfy(\.isWhole)

@@ -46,7 +46,7 @@ struct TapTurn {
             guard instances.contains(where: { $0.folder.hasPrefix(paths.instancesFolder + "/") }) else {
                 throw Complaint(
                     "\(workload) is another user's, and so are its records",
-                    fix: "name that user's state folder by --state-dir")
+                    fix: "name that user's state directory by --state-dir")
             }
         }
         for file in files {

@@ -3,10 +3,10 @@ import Glibc
 
 struct Trace: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Join what both ends of a flow have on record: when, who, how much, and what differs.",
+        abstract: "Compare both ends' records of a flow: times, peers, bytes and differences.",
         discussion: """
             Looks through all records files that you can read, and asks the sidecars that run. Records of other \
-            users or hosts are joined too where --records names their folder.
+            users or hosts are joined too where --records names their directory.
 
             Exit codes: 0 both ends say the same; 3 they differ, or one says nothing; 1 no flow, or more than \
             one, has that id.

@@ -59,7 +59,8 @@ enum DomainChange {
             try KeyFiles.replace(fresh + "/discovery.key", given.discoveryKey.bytes)
             guard rename(fresh, paths.trustFolder) == 0 else {
                 throw Complaint(
-                    "\(paths.trustFolder) can't be put in place: \(errorText(errno))", fix: "check the folder"
+                    "\(paths.trustFolder) can't be put in place: \(errorText(errno))",
+                    fix: "check the directory"
                 )
             }
         }

@@ -22,7 +22,7 @@ enum KeyFiles {
         }
         let code = errno
         throw Complaint(
-            "the folder \(path) can't be used: \(errorText(code == 0 ? EPERM : code))",
+            "the directory \(path) can't be used: \(errorText(code == 0 ? EPERM : code))",
             fix: code == ENOENT || code == EACCES
                 ? "make it yourself: mkdir -m 700 -p \(path)"
                 : "it must be yours, and writable by nobody else")
@@ -34,7 +34,7 @@ enum KeyFiles {
         guard file >= 0 else {
             throw Complaint(
                 "\(path) can't be made: \(errorText(errno))",
-                fix: errno == EEXIST ? "name another file, or move that one away" : "check the folder")
+                fix: errno == EEXIST ? "name another file, or move that one away" : "check the directory")
         }
         defer { close(file) }
         let owner = KeyFiles.owner(of: path)
@@ -56,7 +56,7 @@ enum KeyFiles {
             chmod(fresh, mode_t(former.permissions & 0o644))
         }
         guard rename(fresh, path) == 0 else {
-            throw Complaint("\(path) can't be put in place: \(errorText(errno))", fix: "check the folder")
+            throw Complaint("\(path) can't be put in place: \(errorText(errno))", fix: "check the directory")
         }
     }
 

@@ -18,7 +18,8 @@ struct TrustFiles {
         let bytes = try FileContent.read(path, atMost: Limits.trustBundleBytesMaximum + 1)
         do { bundle = try TrustBundle(canonical: bytes) } catch {
             throw Complaint(
-                "\(path) isn't a trust bundle: \(error)", fix: "restore the folder from a backup", exitCode: 1
+                "\(path) isn't a trust bundle: \(error)", fix: "restore the directory from a backup",
+                exitCode: 1
             )
         }
         let certificate = paths.issuerCertificateFile

@@ -4,16 +4,16 @@ import SidecarProtocol
 
 struct TrustInit: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "init", abstract: "Make a trust domain, its root in a folder of its own.",
+        commandName: "init", abstract: "Make a trust domain, its root in a directory of its own.",
         discussion: """
-            The folder holds the root's private key: keep it offline. Hosts join by mesh trust request, sign and \
+            The directory holds the root's private key: keep it offline. Hosts join by mesh trust request, sign and \
             install.
 
-            Exit codes: 0 made; 1 the folder holds a root already, or can't be written.
+            Exit codes: 0 made; 1 the directory holds a root already, or can't be written.
             """)
 
     @Argument(help: "The domain's name, such as mesh.example.org.") var domain: String
-    @Option(name: .customLong("root"), help: "The folder to make.") var folder: String
+    @Option(name: .customLong("root"), help: "The directory to make.") var folder: String
     @Option(help: "How long the root is valid, in days.") var days: UInt64 = 3650
     @Flag(help: "Answer in JSON.") var json = false
 
@@ -43,7 +43,7 @@ struct TrustInit: Verb {
                 ? "\(JSON.object(["trust_domain": .text(domain), "id": .text(bundle.id.description)]))\n"
                 : """
                 \(domain) made, with the id \(bundle.id)
-                Its root's key is \(root.rootKeyFile): keep this folder offline.
+                Its root's key is \(root.rootKeyFile): keep this directory offline.
                 On each host: mesh trust request, here: mesh trust sign, there: mesh trust install.
 
                 """)

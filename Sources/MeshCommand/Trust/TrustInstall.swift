@@ -5,13 +5,13 @@ import SidecarProtocol
 struct TrustInstall: Verb {
     static let configuration = CommandConfiguration(
         commandName: "install",
-        abstract: "Take over what the root's keeper signed: a grant, or a new bundle.",
+        abstract: "Install a signed grant, or a new trust bundle.",
         discussion: """
             A grant of another domain joins it: a local domain that is here is moved aside, never deleted. \
             Workloads must have ended, since their identities were the old domain's; the node is ended and starts \
             again by itself. A grant, or a bundle, of the same domain is taken over while everything runs, and the \
             workloads renew at once; it is refused where it would cut one.
-            Exit codes: 0 installed, or nothing speaks against it; 1 the file doesn't fit, workloads run, or it \
+            Exit codes: 0 installed, or the rehearsal passes; 1 the file doesn't fit, workloads run, or it \
             would cut some.
             """)
 
@@ -127,12 +127,12 @@ struct TrustInstall: Verb {
             let left = try StandingOrders.signAnew(paths, where: isEnding)
             guard !left.isEmpty else { return "" }
             return Table.visible(
-                "mesh: \(left.joined(separator: ", ")) stood by a root that has left: apply it anew, before hosts start again"
+                "mesh: \(left.joined(separator: ", ")) depended on a root that was removed: apply it again, before hosts start again"
             )
                 + "\n"
         } catch let complaint as Complaint {
             throw complaint
-        } catch { throw Complaint("orders can't be signed anew: \(error)", fix: "try again") }
+        } catch { throw Complaint("orders can't be signed again: \(error)", fix: "try again") }
     }
 
     private func refusal(of bundle: TrustBundle, _ instances: [Instance]) throws(Complaint) -> Answer? {

@@ -5,16 +5,16 @@ import SidecarProtocol
 struct TrustOperatorKey: Verb {
     static let configuration = CommandConfiguration(
         commandName: "operator-key",
-        abstract: "Make this host's key by which other hosts run what is applied here.",
+        abstract: "Make this host's operator's key, which signs orders for other hosts.",
         discussion: """
             A host that has the domain's root makes one by itself, at the first mesh apply. Another one writes a \
             request; where the root is, mesh trust sign --operator takes it, with the names that the key may place; and \
-            --install takes what comes back. The key itself never leaves this host.
+            --install takes the result. The key itself never leaves this host.
 
-            Exit codes: 0 done; 1 not so.
+            Exit codes: 0 done; 1 failed.
             """)
 
-    @Option(help: "The certificate that the root's keeper signed: take it over.") var install: String?
+    @Option(help: "Install the certificate that the root's holder signed.") var install: String?
     @Option(
         name: .customLong("for"),
         help: "Where the root is here: only these workloads, such as shop/*. May be repeated.")
@@ -50,7 +50,7 @@ struct TrustOperatorKey: Verb {
                 : Answer(
                     text: """
                         \(out) asks for the operator's key \(keyID)
-                        Where the root is: mesh trust sign \(out) --operator --name 'shop/*' --root FOLDER
+                        Where the root is: mesh trust sign \(out) --operator --name 'shop/*' --root DIR
                         Then, here: mesh trust operator-key --install mesh-trust.grant
 
                         """)

@@ -9,15 +9,15 @@ struct TrustPolicyKey: Verb {
         abstract: "Make this host's key that signs policies, and have a root certify it.",
         discussion: """
             In a local domain, whose root's key is on this disk, or with --root, it is certified at once. \
-            Otherwise the request is written; the root's keeper runs mesh trust sign on it, and --install \
-            takes what comes back. The key itself never leaves this host. Asked again, it goes on with the \
-            same key.
+            Otherwise the request is written; the root's holder runs mesh trust sign on it, and \
+            --install takes the result. The key itself never leaves this host. A repeated call uses \
+            the same key.
 
-            Exit codes: 0 done; 1 not so.
+            Exit codes: 0 done; 1 failed.
             """)
 
-    @Option(name: .customLong("root"), help: "The root's folder, where it is at hand.") var folder: String?
-    @Option(help: "The certificate that the root's keeper signed: take it over.") var install: String?
+    @Option(name: .customLong("root"), help: "The root's directory, where it is at hand.") var folder: String?
+    @Option(help: "Install the certificate that the root's holder signed.") var install: String?
     @Option(help: "How long the key is certified for, in days, where that is done at once.")
     var days: UInt64 = 365
     @Option(help: "The request to write.") var out = "mesh-policy-key.request"
@@ -68,7 +68,7 @@ struct TrustPolicyKey: Verb {
         let key = SigningKeyPair(seed: try KeyFiles.key(path))
         guard files.bundle.roster.isActive(key.publicKey.keyID) else {
             throw Complaint(
-                "\(path) isn't a root of \(files.bundle.trustDomain)", fix: "name that domain's folder")
+                "\(path) isn't a root of \(files.bundle.trustDomain)", fix: "name that domain's directory")
         }
         return key
     }
@@ -81,7 +81,7 @@ struct TrustPolicyKey: Verb {
                 ? "\(JSON.object(["request": .text(out), "key_id": .text(keyID)]))\n"
                 : """
                 \(out) asks for the policy key \(keyID) of \(bundle.trustDomain)
-                The root's keeper compares that key and runs: mesh trust sign \(out) --root FOLDER
+                The root's holder compares that key and runs: mesh trust sign \(out) --root DIR
                 Then, here: mesh trust policy-key --install mesh-trust.grant
 
                 """)

@@ -7,10 +7,10 @@ struct TrustRequestVerb: Verb {
     static let configuration = CommandConfiguration(
         commandName: "request", abstract: "Ask for this host's issuer certificate in a trust domain.",
         discussion: """
-            Makes the issuer's key, which stays here, and writes the request that the root's keeper signs. Asked \
+            Makes the issuer's key, which stays here, and writes the request that the root's holder signs. Asked \
             again, it repeats the request with the same key; so does a host that is in a domain already.
 
-            Exit codes: 0 written; 1 not so.
+            Exit codes: 0 written; 1 failed.
             """)
 
     @OptionGroup var options: ReportOptions
@@ -39,7 +39,7 @@ struct TrustRequestVerb: Verb {
         return Answer(
             text: """
                 \(out) asks for host \(name), with the key \(keyID)
-                The root's keeper compares that key and runs: mesh trust sign \(out) --root FOLDER
+                The root's holder compares that key and runs: mesh trust sign \(out) --root DIR
 
                 """)
     }

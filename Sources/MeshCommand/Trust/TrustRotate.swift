@@ -5,13 +5,13 @@ import SidecarProtocol
 
 struct TrustRotate: ParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "rotate", abstract: "Let another root follow the domain's, in three stages.",
+        commandName: "rotate", abstract: "Replace the domain's root, in three stages.",
         discussion: """
             add puts a new root beside the old one, sign has the issuer's certificate signed by it, remove takes \
-            the old one away. Each asks the workloads that run on this host first, refuses what would cut one, \
+            the old one away. Each asks the workloads that run on this host first, refuses if it would cut one off, \
             and has them renew at once; no flow ends. mesh trust show tells the stage.
 
-            A local domain's root is on this host. Another one's is in a folder of its own (--root), offline: add \
+            A local domain's root is on this host. Another one's is in a directory of its own (--root), offline: add \
             and remove write a bundle there, which mesh trust install takes on each host; after sign, each host's \
             issuer is renewed by mesh trust request, sign and install.
             """,
@@ -19,7 +19,7 @@ struct TrustRotate: ParsableCommand {
 }
 
 struct RotationOptions: ParsableArguments {
-    @Option(name: .customLong("root"), help: "The root's folder; a local domain's own without it.")
+    @Option(name: .customLong("root"), help: "The root's directory; by default a local domain's own.")
     var folder: String?
     @OptionGroup var rehearsal: RehearsalOptions
 
@@ -32,7 +32,7 @@ struct RotationOptions: ParsableArguments {
         guard FileStatus(root.rootKeyFile) != nil else {
             throw Complaint(
                 "\(root.rootKeyFile) isn't here",
-                fix: "run this where the root is, with --root FOLDER, and mesh trust install its bundle here")
+                fix: "run this where the root is, with --root DIR, and mesh trust install its bundle here")
         }
         return root
     }
@@ -73,9 +73,11 @@ struct RotationOptions: ParsableArguments {
 
 /// Of a change that could cut workloads which run here.
 struct RehearsalOptions: ParsableArguments {
-    @Flag(name: [.customLong("rehearse"), .customLong("dry-run")], help: "Only say whom it would cut.")
+    @Flag(
+        name: [.customLong("rehearse"), .customLong("dry-run")],
+        help: "Only list the workloads that it would cut off.")
     var isRehearsal = false
-    @Flag(help: "Go on although somebody would be cut.") var force = false
+    @Flag(help: "Continue even if workloads would be cut off.") var force = false
     @OptionGroup var report: ReportOptions
 
     var paths: MeshPaths { report.place.paths }
@@ -140,7 +142,8 @@ struct RehearsalOptions: ParsableArguments {
 extension KeyFiles {
     static func move(_ from: String, _ to: String) throws(Complaint) {
         guard rename(from, to) == 0 else {
-            throw Complaint("\(from) can't be moved to \(to): \(errorText(errno))", fix: "check the folder")
+            throw Complaint(
+                "\(from) can't be moved to \(to): \(errorText(errno))", fix: "check the directory")
         }
     }
 }

@@ -6,7 +6,7 @@ import SidecarProtocol
 struct TrustRotateAdd: Verb {
     static let configuration = CommandConfiguration(
         commandName: "add", abstract: "Stage 1: a new root beside the old one.",
-        discussion: "Exit codes: 0 done, or nothing speaks against it; 1 not so, or some didn't renew.")
+        discussion: "Exit codes: 0 done, or the rehearsal passes; 1 failed, or some didn't renew.")
 
     @OptionGroup var options: RotationOptions
     @Option(help: "How long the new root is valid, in days.") var days: UInt64 = 3650
@@ -56,7 +56,7 @@ struct TrustRotateAdd: Verb {
 struct TrustRotateSign: Verb {
     static let configuration = CommandConfiguration(
         commandName: "sign", abstract: "Stage 2: the issuer's certificate by the new root.",
-        discussion: "Exit codes: 0 done, or nothing speaks against it; 1 not so, or some didn't renew.")
+        discussion: "Exit codes: 0 done, or the rehearsal passes; 1 failed, or some didn't renew.")
 
     @OptionGroup var options: RotationOptions
 
@@ -76,7 +76,7 @@ struct TrustRotateSign: Verb {
         let key = try root.key(isSwapped ? root.rootKeyFile : root.nextKeyFile)
         guard key.publicKey == newest.signingKey else {
             throw Complaint(
-                "\(root.nextKeyFile) isn't the newest root's", fix: "restore the folder from a backup")
+                "\(root.nextKeyFile) isn't the newest root's", fix: "restore the directory from a backup")
         }
         let change = { () throws(Complaint) in
             if options.isLocal { try signIssuer(key) }
@@ -114,7 +114,7 @@ struct TrustRotateSign: Verb {
 struct TrustRotateRemove: Verb {
     static let configuration = CommandConfiguration(
         commandName: "remove", abstract: "Stage 3: the old root leaves.",
-        discussion: "Exit codes: 0 done, or nothing speaks against it; 1 not so, or some didn't renew.")
+        discussion: "Exit codes: 0 done, or the rehearsal passes; 1 failed, or some didn't renew.")
 
     @OptionGroup var options: RotationOptions
     @Option(help: "With --root: the bundle for the hosts.") var out = "mesh-trust.bundle"
@@ -137,7 +137,7 @@ struct TrustRotateRemove: Verb {
         if options.isLocal { try options.signAnew(under: staying) }
         let following: TrustBundle
         do { following = try bundle.following(roots: [newest]) } catch {
-            throw Complaint("no bundle can be made: \(error)", fix: "restore the folder from a backup")
+            throw Complaint("no bundle can be made: \(error)", fix: "restore the directory from a backup")
         }
         if options.isLocal {
             try TrustLock.hold(options.paths) { () throws(Complaint) in

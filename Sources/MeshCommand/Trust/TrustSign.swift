@@ -6,14 +6,14 @@ struct TrustSign: Verb {
     static let configuration = CommandConfiguration(
         commandName: "sign", abstract: "Sign a host's request with the domain's root.",
         discussion: """
-            Run it where the root's folder is, after comparing the key that the host printed. Takes the request of \
+            Run it where the root's directory is, after comparing the key that the host printed. Takes the request of \
             a policy key (mesh trust policy-key), too.
 
             Exit codes: 0 signed; 1 the request isn't one, or the root can't be used.
             """)
 
     @Argument(help: "The request.") var request: String
-    @Option(name: .customLong("root"), help: "The root's folder.") var folder: String
+    @Option(name: .customLong("root"), help: "The root's directory.") var folder: String
     @Option(help: "How long the certificate is valid, in days.") var days: UInt64 = 90
     @Option(
         name: .customLong("name"),
@@ -34,7 +34,7 @@ struct TrustSign: Verb {
         let key = SigningKeyPair(seed: try KeyFiles.key(root.signingKeyFile))
         guard bundle.roster.isActive(key.publicKey.keyID) else {
             throw Complaint(
-                "\(root.signingKeyFile) isn't a root of \(root.bundleFile)", fix: "restore the folder")
+                "\(root.signingKeyFile) isn't a root of \(root.bundleFile)", fix: "restore the directory")
         }
         let bytes = try FileContent.read(request, atMost: Limits.certificateBytesMaximum + 1)
         if let wish = try? PolicyKeyRequest(canonical: bytes) { return try sign(wish, bundle, key) }
@@ -55,7 +55,7 @@ struct TrustSign: Verb {
         guard
             let discoveryKey = DiscoveryKey(
                 try KeyFiles.key(root.discoveryKeyFile).withUnsafeBytes { Array($0) })
-        else { throw Complaint("\(root.discoveryKeyFile) isn't a key", fix: "restore the folder") }
+        else { throw Complaint("\(root.discoveryKeyFile) isn't a key", fix: "restore the directory") }
         let grant = TrustGrant(
             bundle: bundle, discoveryKey: discoveryKey, issuer: try contents.signed(by: key))
         try KeyFiles.create(out, grant.encoded())
@@ -81,7 +81,7 @@ struct TrustSign: Verb {
         guard wish.domain == bundle.id else {
             throw Complaint(
                 "\(request) asks for the domain \(wish.domain), and this root's is \(bundle.id)",
-                fix: "name that domain's folder by --root")
+                fix: "name that domain's directory by --root")
         }
         let patterns = try names.map {
             try IdentityPattern(parsing: $0, namespace: "default", trustDomain: bundle.trustDomain)

@@ -227,7 +227,7 @@ final class HostUpgrade {
         // New sidecars have to hear of their callees, and the next host's work needs this one's heartbeat.
         if isLinked { _ = try RunningNode(place).isLinked(within: 30) }
         if file == .runner { try? DomainHosts.running(paths)?.waitUntilHeard() }
-        say("\(file.rawValue) has started anew")
+        say("\(file.rawValue) has restarted")
     }
 
     private func start(_ file: ReleaseFile) throws {

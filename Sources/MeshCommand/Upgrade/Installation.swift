@@ -151,9 +151,9 @@ struct Installation {
             lines.append("installs \(names) in \(folder)")
         }
         if !isCurrent, !isWritable { lines.append("can't go back, since this user can't write to \(folder)") }
-        if survey.needsNewNode { lines.append("mesh-node starts anew") }
+        if survey.needsNewNode { lines.append("mesh-node restarts") }
         lines += survey.sidecars.map { "\($0.name): \($0.forecast(waitSeconds))" }
-        if survey.needsNewRunner { lines.append("mesh-runner starts anew") }
+        if survey.needsNewRunner { lines.append("mesh-runner restarts") }
         return .object([
             "current": .bool(isCurrent), "files": .list(files.map { .text($0.rawValue) }),
             "lines": .list((lines + survey.notes).map(JSON.text)), "stays": .number(survey.notes.count),

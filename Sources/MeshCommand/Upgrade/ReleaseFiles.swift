@@ -75,7 +75,7 @@ enum ReleaseFile: String, CaseIterable {
     private func unwritten(in folder: String) -> Complaint {
         Complaint(
             "\(path(in: folder)) can't be written: \(errorText(errno))",
-            fix: "check that folder's room and permissions")
+            fix: "check that directory's room and permissions")
     }
 }
 
@@ -151,7 +151,7 @@ struct ReleaseSource {
         guard unpacked?.hasSucceeded == true else {
             throw Complaint(
                 "\(path) can't be unpacked: \(unpacked?.lastComplaint ?? "dpkg-deb isn't installed")",
-                fix: "name mesh's Debian package, or the folder of an unpacked archive")
+                fix: "name mesh's Debian package, or the directory of an unpacked archive")
         }
         try openExecutables(below: folder, of: path)
     }
@@ -162,7 +162,7 @@ struct ReleaseSource {
         }
         guard let folder else {
             let names = ReleaseFile.executables.map(\.rawValue).sorted().joined(separator: ", ")
-            throw Complaint("\(given) holds no release of mesh", fix: "name a folder with all of \(names)")
+            throw Complaint("\(given) holds no release of mesh", fix: "name a directory with all of \(names)")
         }
         for file in ReleaseFile.executables { files[file] = try HeldFile(file.path(in: folder)) }
     }

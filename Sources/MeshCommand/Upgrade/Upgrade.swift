@@ -6,7 +6,7 @@ struct Upgrade: Verb {
     static let configuration = CommandConfiguration(
         abstract: "Bring all hosts to a new release of mesh, while their programs run on.",
         discussion: """
-            Goes host by host, this one first, and workload by workload. New connections wait for a moment, and those that \
+            Upgrades host by host, this one first, and workload by workload. New connections wait for a moment, and those that \
             stay open are reset once; a gateway resets none. Leaders of strong states go last. A host whose new sidecar \
             isn't ready in time goes back to its former executables, and the upgrade stops. Other hosts need an operator's \
             key for '*/*' here.
@@ -15,11 +15,13 @@ struct Upgrade: Verb {
             """)
 
     @Argument(
-        help: "A Debian package, or a folder with the five executables; without it, those beside this mesh.",
+        help:
+            "A Debian package, or a directory with the five executables; without it, those beside this mesh.",
         completion: .file())
     var release: String?
 
-    @Flag(help: "Say what would be replaced and felt, and change nothing.") var plan = false
+    @Flag(help: "Show the sidecars and connections that it would affect, and change nothing.") var plan =
+        false
 
     @Option(
         help: ArgumentHelp(

@@ -45,7 +45,7 @@ struct UpgradeService {
     private func create(_ path: String) throws(Complaint) -> Int32 {
         let file = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else {
-            throw Complaint("\(path) can't be made: \(errorText(errno))", fix: "check that folder")
+            throw Complaint("\(path) can't be made: \(errorText(errno))", fix: "check that directory")
         }
         return file
     }

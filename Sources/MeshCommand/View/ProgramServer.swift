@@ -53,7 +53,7 @@ final class ProgramServer {
             // Not on the command line, which every user of this host can read.
             let file = mesh_memory_file("variables")
             guard file >= 0, writeAll(file, order.encoded()), fcntl(file, F_SETFD, 0) == 0 else {
-                throw Complaint("the order finds no room", fix: "shorten the command")
+                throw Complaint("the request is too large", fix: "shorten the command")
             }
             variables = [Array("\(Exec.orderVariable)=\(file)".utf8)]
         } else {

@@ -7,9 +7,9 @@ struct VolumeBackup: Verb {
         commandName: "backup",
         abstract: "Write a volume into a tar file, or back it up as its service's file says.",
         discussion: """
-            With the owners that its files have in their images. Programs that write to it pause for less than a second, so \
+            The files keep the owners that they have in their images. Programs that write to it pause for less than a second, so \
             that the file shows one moment, from which a database starts. That needs room for a second copy on the volume's \
-            disk; where it can't be had, the files are read as they change, with a warning. Exit codes: 0 written; 1 not so.
+            disk; without that room the files are read as they change, with a warning. Exit codes: 0 written; 1 failed.
             """)
 
     @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it.") var volume: String
@@ -33,7 +33,9 @@ struct VolumeBackup: Verb {
         var outcome = VolumeOutcome(volume, "is in \(file), \(Amount.bytes(FileStatus(file)?.size))")
         if !doubt.isEmpty {
             outcome.warning =
-                Table.visible("mesh: a database may not start from it: \(doubt); stop what writes them first")
+                Table.visible(
+                    "mesh: a database may not start from it: \(doubt); stop the programs that write them first"
+                )
                 + "\n"
         }
         return outcome.answer(
@@ -67,7 +69,7 @@ struct VolumeBackup: Verb {
             unlink(draft)
             throw Complaint(
                 "\(volume.title) can't be written to \(file): \(ImageTrouble.lastWords(run.complaints))",
-                fix: "look whether the file's disk has room")
+                fix: "check whether the file's disk has room")
         }
         return run.hasSucceeded
     }

@@ -51,7 +51,7 @@ enum VolumeChecks {
                 ? ", without a start" : ", started from it \(ago(state.startTime))")
         if !state.trouble.isEmpty { return .bad("backups", text, fix: state.trouble) }
         if settings.host == group.home {
-            return .note("backups", text, fix: "they lie on its own home, \(group.home): name another place")
+            return .note("backups", text, fix: "they are on its own home, \(group.home): name another place")
         }
         return state.time == 0
             ? .note("backups", text, fix: "the first one is on its way") : .ok("backups", text)

@@ -62,7 +62,7 @@ struct VolumeList: Verb {
         guard !options.json else {
             return Answer(text: "\(JSON.object(["volumes": .list(here), "elsewhere": .list(elsewhere)]))\n")
         }
-        return Answer(text: rows.isEmpty ? "No volume is kept here.\n" : table.text + notes)
+        return Answer(text: rows.isEmpty ? "No volume is stored here.\n" : table.text + notes)
     }
 
     private func rows(_ groups: [VolumeGroup], _ copies: [VolumeRecord], own: String) throws -> [Row] {

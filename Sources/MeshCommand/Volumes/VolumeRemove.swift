@@ -4,10 +4,10 @@ import SidecarProtocol
 
 struct VolumeRemove: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "remove", abstract: "Remove volumes, with all that is in them, and their copies.",
+        commandName: "remove", abstract: "Remove volumes, with their data and their copies.",
         discussion: """
             On a host that has only a copy of a volume, that copy is removed. Exit codes: 0 they are gone; 1 one is in use, \
-            or there is none of the name.
+            or there is none of that name.
             """)
 
     @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it; one or several.") var names:

@@ -14,12 +14,12 @@ import SidecarProtocol
 
 struct VolumeRestore: Verb {
     static let configuration = CommandConfiguration(
-        commandName: "restore", abstract: "Fill a volume with what mesh volume backup wrote.",
+        commandName: "restore", abstract: "Restore a volume from a backup.",
         discussion: """
-            What is in it is gone after that. It may be new: then the next workload with a volume of this name has it. Without \
+            Replaces the volume's content. If the volume is new, the next workload with a volume of this name gets it. Without \
             a file, this host's copy of another host's volume becomes the volume.
 
-            Exit codes: 0 it is filled; 1 not so, and nothing was changed.
+            Exit codes: 0 it is filled; 1 failed, and nothing was changed.
             """)
 
     @Argument(help: "NAMESPACE/NAME.") var volume: String
@@ -27,7 +27,7 @@ struct VolumeRestore: Verb {
         help: "The tar file; with --backup the place, if not that of the service's file.",
         completion: .file())
     var file: String?
-    @Flag(help: "Restore all volumes of the newest backup of backup:. Those that lie here are kept aside.")
+    @Flag(help: "Restore all volumes of the newest backup of backup:. Those that are here are kept aside.")
     var backup = false
     @OptionGroup var options: ReportOptions
 
@@ -45,10 +45,10 @@ struct VolumeRestore: Verb {
         case $name in
             "") echo "it is empty" >&2; exit 1 ;;
             *"
-        "*) echo "it has more than one folder" >&2; exit 1 ;;
+        "*) echo "it has more than one directory" >&2; exit 1 ;;
         esac
-        if [ -L "$2/$name" ]; then echo "it holds a link in place of a folder" >&2; exit 1; fi
-        if ! [ -d "$2/$name" ] && ! [ -f "$2/$name" ]; then echo "it holds no folder" >&2; exit 1; fi
+        if [ -L "$2/$name" ]; then echo "it holds a link in place of a directory" >&2; exit 1; fi
+        if ! [ -d "$2/$name" ] && ! [ -f "$2/$name" ]; then echo "it holds no directory" >&2; exit 1; fi
         mv -T -- "$2/$name" "$3"
         sync -f "$3"
         """

@@ -3,19 +3,19 @@ import SidecarProtocol
 
 struct Why: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Say why something was refused, and which line would allow it: the last refusals first.",
+        abstract: "List recent refusals, each with the line that would allow it.",
         discussion: """
-            What keeps a strong state from answering comes first. \
-            Of a workload that all hosts may run, also what each host says to it, and so why it runs where it does. \
-            Refusals are from the records, so of programs that have ended too. What was refused again is told once, with how \
-            often it came. In a domain all hosts are asked.
+            Problems of a strong state come first. \
+            For a workload of the domain it also prints each host's reason for running it or not. \
+            Refusals come from the records, so they include ended programs. A repeated refusal is listed \
+            once, with its count. In a domain all hosts are asked.
 
-            Exit codes: 0 told, also where nothing was refused; 1 nothing has ever had that name, or a host doesn't answer.
+            Exit codes: 0 shown, even if nothing was refused; 1 nothing has ever had that name, or a host doesn't answer.
             """)
 
     @Argument(
         help:
-            "Only what this workload was refused, or refused others: NAME, NAMESPACE/NAME or an instance's id.",
+            "Only refusals of or by this workload: NAME, NAMESPACE/NAME or an instance's id.",
         completion: .workloads)
     var workload: String?
 

@@ -24,7 +24,7 @@ struct FileError: Error, CustomStringConvertible {
             switch code {
             case ENOSPC, EDQUOT: "free some disk space"
             case EACCES, EPERM: "give it back to user \(geteuid()), with permission to write"
-            case EROFS: "name a folder that can be written by MESH_STATE_DIR or MESH_RUNTIME_DIR"
+            case EROFS: "name a directory that can be written by MESH_STATE_DIR or MESH_RUNTIME_DIR"
             case EMFILE, ENFILE: "raise the limit of open files (ulimit -n)"
             default: "see that the path is a place where user \(geteuid()) can write"
             }
@@ -160,7 +160,7 @@ extension OwnFiles {
         _ path: String, _ status: stat, kind: mode_t, isSecret: Bool
     ) throws(FileError) {
         guard status.st_mode & S_IFMT == kind else {
-            let wanted = kind == S_IFDIR ? "a folder" : "a file"
+            let wanted = kind == S_IFDIR ? "a directory" : "a file"
             throw FileError(path, "isn't \(wanted)", fix: "move it away")
         }
         guard status.st_uid == geteuid() else {

@@ -139,7 +139,7 @@ extension DomainFiles {
         guard access(paths.issuerCertificateFile, F_OK) != 0 else {
             throw FileError(
                 paths.trustFolder, "missing, though \(paths.issuerFolder) is there",
-                fix: "restore it from a backup, or move \(paths.issuerFolder) away too to begin anew")
+                fix: "restore it from a backup, or move \(paths.issuerFolder) away too to start over")
         }
         let (root, discovery) = (SecretBytes.random(), SecretBytes.random())
         let rootKey = SigningKeyPair(seed: root)

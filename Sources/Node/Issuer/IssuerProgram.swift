@@ -30,7 +30,7 @@ enum IssuerProgram {
         }
         let paths = MeshPaths.current()
         for failure in Confinement.enterAsIssuer() {
-            NodeProgram.say("less well closed in than it should be: can't \(failure)")
+            NodeProgram.say("less confined than it should be: can't \(failure)")
         }
         let eventLoop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
         // What a domain lacks is said to whoever asks, and looked for again then.

@@ -27,7 +27,7 @@ struct RightsFile {
             if isTorn { NodeProgram.say("\(path): the last line was cut off, and is left out") }
             return rights
         } catch {
-            NodeProgram.say("\(path) is refused, and begun anew: \(error)")
+            NodeProgram.say("\(path) is refused, and started empty: \(error)")
             return []
         }
     }
@@ -41,7 +41,7 @@ struct RightsFile {
         do {
             try OwnFiles.replace(path, with: bytes, isDurable: false)
         } catch {
-            return NodeProgram.say("rights aren't kept for the next issuer: \(error)")
+            return NodeProgram.say("rights aren't saved for the next issuer: \(error)")
         }
         descriptor = open(path, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW)
         byteCount = bytes.count

@@ -67,7 +67,7 @@ final class Guests {
                 invitations[saved.secret.place] = Invitation(
                     secret: saved.secret, until: saved.end.time(in: Now.boot, at: now))
             }
-        } catch { logger.error("codes of earlier invitations are good no more: \(error)") }
+        } catch { logger.error("earlier join tokens are no longer valid: \(error)") }
         tidy()
     }
 
@@ -152,7 +152,7 @@ private final class GuestLink: ChannelInboundHandler {
         guard let message = messages.first, question == nil else { return }
         let request: JoinRequest
         do { request = try JoinRequest(canonical: message) } catch {
-            logger.notice("a guest at \(name(context)) asks for what can't be read: \(error)")
+            logger.notice("a guest at \(name(context)) sent an unreadable request: \(error)")
             return context.close(promise: nil)
         }
         ask(request, context)

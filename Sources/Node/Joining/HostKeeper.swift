@@ -236,7 +236,8 @@ struct HostKeeper {
             if let bytes { try register.take(invitations: bytes, in: Now.boot, at: now) }
         } catch {
             // Whoever has a code gets another one; the hosts that are in matter more.
-            NodeProgram.say("\(invitationsPath) can't be read, and its codes are good no more: \(error)")
+            NodeProgram.say(
+                "\(invitationsPath) can't be read, and its join tokens are no longer valid: \(error)")
         }
         return register
     }

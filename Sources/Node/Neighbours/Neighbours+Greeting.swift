@@ -24,7 +24,7 @@ extension Neighbours {
             do throws(SystemError) {
                 greeter = try GreetingSocket(on: eventLoop) { [unowned self] in heard($0) }
             } catch {
-                if "\(error)" != greetingProblem { logger.notice("hosts nearby aren't greeted: \(error)") }
+                if "\(error)" != greetingProblem { logger.notice("LAN discovery is off: \(error)") }
                 greetingProblem = "\(error)"
             }
         }

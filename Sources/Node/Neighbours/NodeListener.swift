@@ -93,7 +93,7 @@ private final class RefusalGate: @unchecked Sendable {
             switch RawSocket.firstFlight(on: socket)?.preamble.pattern {
             case nil: "its first bytes aren't those of mesh/1"
             case .invitation?: "it comes by an invitation that isn't open here"
-            case .xx?, .xk?, .called?: "it is of another trust domain, or repeats what was recorded"
+            case .xx?, .xk?, .called?: "it is of another trust domain, or replays a recorded handshake"
             }
         let name = RawSocket.peerEndpoint(of: socket).map { "\($0)" } ?? "a peer that has gone"
         return

@@ -196,11 +196,11 @@ final class InternetSearch {
     private func end() {
         guard outcome.answered > 0 else {
             known = []
-            return fail("no node of the hash table answers; is UDP let out?")
+            return fail("no DHT node answers; is UDP let out?")
         }
         if !status.problem.isEmpty || status.searches == 0 {
             logger.info(
-                "\(outcome.answered) nodes of BitTorrent's hash table answer; this host looks for others there"
+                "\(outcome.answered) nodes of BitTorrent's DHT answer; this host looks for others there"
             )
         }
         status.problem = ""

@@ -29,7 +29,7 @@ enum RendezvousProgram {
         var numbers = SystemRandomNumberGenerator()
         var loop = RendezvousLoop(sockets, using: &numbers)
         for failure in Confinement.enterAsRendezvous() {
-            NodeProgram.complain("rendezvous is less well closed in than it should be: can't \(failure)")
+            NodeProgram.complain("rendezvous is less confined than it should be: can't \(failure)")
         }
         close(STDERR_FILENO)
         loop.run(using: &numbers)

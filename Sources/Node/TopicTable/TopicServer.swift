@@ -161,7 +161,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         let client = TopicTable.Client(number: connection.number)
         let message: ClientMessage
         do { message = try ClientMessage(canonical: frame) } catch {
-            logger.warning("process \(connection.peer.processID) sends what can't be read: \(error)")
+            logger.warning("process \(connection.peer.processID) sent an unreadable message: \(error)")
             connection.send(NodeMessage.refused("the message can't be read: \(error)").encoded())
             connection.close()
             return
@@ -385,7 +385,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             try PolicyFiles.keep(replaced: table.replacedPolicies.map(\.encoded), folder.paths)
         } catch {
             // The issuer and the runner know revocations from these files alone.
-            if !isRetry { logger.error("the policy isn't kept yet: \(error)") }
+            if !isRetry { logger.error("the policy isn't saved yet: \(error)") }
             policyRetry = eventLoop.assumeIsolated().scheduleTask(in: .seconds(2)) { self.persistPolicies() }
         }
         neighbours?.part(from: table.revokedIssuers)
@@ -417,7 +417,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
             }
         }
         if !folders.came(instance, path, launcherLives: isWatched) {
-            logger.notice("\(path) isn't the folder of instance \(instance); it won't be removed")
+            logger.notice("\(path) isn't the directory of instance \(instance); it won't be removed")
         }
     }
 

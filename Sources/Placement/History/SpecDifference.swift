@@ -23,10 +23,10 @@ package struct SpecDifference: Hashable, Sendable {
         fixed = keys.filter(\.needsStart).map(\.name)
         // Hosts of earlier releases read `names` at the start alone.
         if old.ownNames(of: before) != wish.ownNames(of: after) { fixed.append("names") }
-        if old.folder != wish.folder { fixed.append("its folder") }
+        if old.folder != wish.folder { fixed.append("its directory") }
         if old.writtenEnvironment != wish.writtenEnvironment { fixed.append("its variables") }
         if wish.images.differs(from: old.images) { fixed.append("its image") }
-        if old.preparation != wish.preparation { fixed.append("what comes before its start") }
+        if old.preparation != wish.preparation { fixed.append("its steps before the start") }
         if wish.hasOtherFiles(than: old) || old.filesMark == nil && hasStaleFiles {
             fixed.append("its files")
         }

@@ -17,7 +17,7 @@ extension StateReplica {
             var record: [UInt8] = []
             record.appendBigEndian(hash)
             do { lastRecord = try log.append(record, type: RecordType.departure, isReserved: true) } catch {
-                return effects.append(.failed("a replica's departure can't be kept: \(error)"))
+                return effects.append(.failed("a replica's departure can't be saved: \(error)"))
             }
         }
         keptDepartures = store.removed
@@ -82,7 +82,7 @@ extension StateReplica {
             var record = CompactWriter()
             name.encode(into: &record)
             do { lastRecord = try log.append(record.bytes, type: RecordType.end, isReserved: true) } catch {
-                return effects.append(.failed("a replica's end can't be kept: \(error)"))
+                return effects.append(.failed("a replica's end can't be saved: \(error)"))
             }
             effects.append(
                 .log(

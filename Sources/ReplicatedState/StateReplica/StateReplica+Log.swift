@@ -119,7 +119,7 @@ extension StateReplica {
             lastRecord = try log.append(record, type: RecordType.epoch, isReserved: true)
             return true
         } catch {
-            effects.append(.failed("the epoch can't be kept: \(error)"))
+            effects.append(.failed("the epoch can't be saved: \(error)"))
             return false
         }
     }

@@ -29,7 +29,7 @@ extension StateReplica {
         let times = more > 0 ? " (said \(more) more times)" : ""
         let way =
             isForGood
-            ? "mesh state export, and mesh state import --anew where the folder was, write again what is shown here"
+            ? "mesh state export, and mesh state import --anew where the directory was, write again what is shown here"
             : "its log says why; the next start of this workload begins a new epoch"
         effects.append(
             .log(

@@ -285,7 +285,7 @@ extension StateReplica {
             lastRecord = try log.append(delta, type: RecordType.delta, isReserved: true, checksum: checksum)
         } catch {
             // The store has it already, so that an answer would promise what a restart forgets.
-            effects.append(.failed("a change can't be kept: \(error)"))
+            effects.append(.failed("a change can't be saved: \(error)"))
         }
     }
 }

@@ -275,7 +275,7 @@ extension StateLog {
 
     private mutating func crash(_ failure: DiskFailure, _ effects: inout [StateLogEffect]) {
         phase = .ended
-        effects.append(.crash("\(failure.detail); nothing more may be believed of this disk"))
+        effects.append(.crash("\(failure.detail); this disk can't be trusted any more"))
     }
 
     private mutating func finishCommit(

@@ -136,8 +136,8 @@ package enum StateLogRefusal: Error, Hashable, Sendable, CustomStringConvertible
             "\(damage); restore it from a replica or a backup, or give up what is behind the damage "
                 + "with `mesh state repair`"
         case .foreignGroup(let file, let group):
-            "what is in its folder belongs to another workload or trust domain, and stays as it is"
-                + " (\(file) is of the group \(group)): move the folder away, or name another MESH_STATE_DIR"
+            "what is in its directory belongs to another workload or trust domain, and stays as it is"
+                + " (\(file) is of the group \(group)): move the directory away, or name another MESH_STATE_DIR"
         case .disk(let failure): failure.detail
         case .notOpen: "the state is still being read, or was closed"
         case .full: "the disk is full; writes are refused until there is space again"
@@ -154,8 +154,8 @@ extension StateLogRefusal {
         guard case .foreignGroup(_, let group) = self, group == other else { return description }
         let found: StateContents.Kind = kind == .strong ? .eventual : .strong
         return
-            "its folder holds a state of `consistency: \(found.rawValue)`, and the config says \(kind.rawValue): take it "
-            + "over with `mesh state export WORKLOAD FILE`, move the folder away, and "
+            "its directory holds a state of `consistency: \(found.rawValue)`, and the config says \(kind.rawValue): take it "
+            + "over with `mesh state export WORKLOAD FILE`, move the directory away, and "
             + "`mesh state import --consistency \(kind.rawValue) WORKLOAD FILE`"
     }
 }

@@ -83,7 +83,7 @@ extension StrongReplica {
             return GroupTrouble(
                 kind: .outdated,
                 text:
-                    "its folder is older than what it has said to other replicas, as after a disk was restored",
+                    "its directory is older than its messages to other replicas, as after a disk was restored",
                 fix:
                     "end it, move \(settings.folder) away and start it again: it comes back with all that the "
                     + "others have")
@@ -113,7 +113,8 @@ extension StrongReplica {
         if !isKnown {
             return GroupTrouble(
                 kind: .copied,
-                text: "the state waits: this replica's folder was copied or restored from a backup, so its "
+                text:
+                    "the state waits: this replica's directory was copied or restored from a backup, so its "
                     + "group doesn't know it, and no other replica of that group is there",
                 fix: "start one of them; if they are gone, \(recover)")
         }
@@ -122,11 +123,11 @@ extension StrongReplica {
         guard count < needed else {
             return GroupTrouble(
                 kind: .leaderless, text: "the state waits: \(there), and none leads",
-                fix: "see their logs (mesh status \(settings.workload) names the folders)")
+                fix: "see their logs (mesh status \(settings.workload) names the directories)")
         }
         return GroupTrouble(
             kind: .minority, text: "the state waits: \(there), and it takes \(needed)",
-            fix: "start the others again; if they are lost for good, \(recover)")
+            fix: "start the others again; if they are permanently lost, \(recover)")
     }
 
     private func isPair(_ members: RaftMembership) -> Bool {

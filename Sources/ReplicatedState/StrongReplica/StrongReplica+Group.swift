@@ -125,14 +125,14 @@ extension StrongReplica {
         let instance = peers[place].instance
         if greeting.node == core.id {
             return refuse(
-                place, "it goes by this replica's name: one of their folders is a copy of the other's")
+                place, "it goes by this replica's name: one of their directories is a copy of the other's")
         }
         if greeting.group != 0, core.promise.group != 0, greeting.group != core.promise.group {
             peers[place].isForeign = true
             return refuse(
                 place,
                 "it belongs to another group of this workload (\(hexadecimal(greeting.group)), here "
-                    + "\(hexadecimal(core.promise.group))): export the state of one, move its folder away and start it again"
+                    + "\(hexadecimal(core.promise.group))): export the state of one, move its directory away and start it again"
             )
         }
         guard greeting.known <= core.promise.life else {
@@ -144,7 +144,7 @@ extension StrongReplica {
         }
         if let known = lives[greeting.node], greeting.life < known {
             greet(instance, known: known)
-            return refuse(place, "its folder is older than what it has said before")
+            return refuse(place, "its directory is older than its earlier messages")
         }
         // Its state may have been started again behind a session whose end wasn't seen here.
         let isRestarted = lives.updateValue(greeting.life, forKey: greeting.node) != greeting.life

@@ -32,7 +32,8 @@ extension StrongReplica {
         case .install(let image):
             installing = image
             storage.install(image)
-        case .fault(let text): effects.append(.log(.error, "another replica has said what can't be: \(text)"))
+        case .fault(let text):
+            effects.append(.log(.error, "another replica sent an impossible message: \(text)"))
         }
     }
 

@@ -44,7 +44,7 @@ package struct StrongReplica: ~Copyable {
         package var otherFiles: StateGroup?
         /// As `mesh state` takes it, and where its files are: for what a person is told.
         package var workload = "NAME"
-        package var folder = "the folder"
+        package var folder = "the directory"
 
         package init(
             name: [UInt8], files: StateGroup, founds: UInt64?, server: StateConfiguration, voters: Int,

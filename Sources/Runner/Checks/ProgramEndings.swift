@@ -48,7 +48,7 @@ extension Runner {
             let path = instances.orders(of: process), let wish = keeper.kept[slot]?.wish,
             let ending = ProgramEnding(program, process, at: path, killAt: Runner.now() + wish.patience)
         else { return }
-        log("\(slot) (\(program)) is ended, to begin anew")
+        log("\(slot) (\(program)) is stopped for a restart")
         watch(ending.connection, as: .ending(ending))
     }
 

@@ -45,7 +45,7 @@ extension Runner {
         else { return }
         let answer = buffer[..<max(0, count)].split(separator: UInt8(ascii: "\n")).last ?? []
         log(
-            "\(slot) is started anew, since its sidecar refuses the change: \(String(decoding: answer, as: UTF8.self))"
+            "\(slot) is restarted, since its sidecar refuses the change: \(String(decoding: answer, as: UTF8.self))"
         )
         carryOut(keeper.restart(slot, at: Runner.now()))
     }

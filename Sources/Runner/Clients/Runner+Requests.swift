@@ -96,7 +96,7 @@ extension Runner {
                 > Limits.keptWorkloadsMaximum
         else { return }
         throw RunnerFailure(
-            "\(Limits.keptWorkloadsMaximum) workloads are kept already", fix: "remove some by mesh rm")
+            "\(Limits.keptWorkloadsMaximum) workloads are managed already", fix: "remove some by mesh rm")
     }
 
     /// An operator of this host has made one of its own workloads the domain's. The instances go on.

@@ -100,7 +100,7 @@ struct KeptFiles {
                     }
                     found.append(known)
                 } else {
-                    complain("\(path) can't be read; it is written anew where an order names it")
+                    complain("\(path) can't be read; it is written again where an order names it")
                 }
             }
         }

@@ -78,11 +78,11 @@ enum OwnFile {
             made += "/" + part
             let mode: mode_t = index == parts.count - 1 ? 0o700 : 0o755
             guard mkdir(made, mode) < 0, errno != EEXIST, access(made, F_OK) != 0 else { continue }
-            throw RunnerFailure("can't make the folder \(made)", code: errno)
+            throw RunnerFailure("can't make the directory \(made)", code: errno)
         }
         guard isPrivateFolder(path) else {
             throw RunnerFailure(
-                "the folder \(path) isn't user \(geteuid())'s alone",
+                "the directory \(path) isn't user \(geteuid())'s alone",
                 fix: "chown \(geteuid()) it and chmod 700 it, or name another by MESH_STATE_DIR")
         }
     }

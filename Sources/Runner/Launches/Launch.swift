@@ -55,7 +55,7 @@ struct Launch {
         }
         _ = mesh_close_range(3, .max)
         guard chdir(wish.folder) == 0 else {
-            Launch.give("can't begin in the folder \(wish.folder): \(String(cString: strerror(errno)))")
+            Launch.give("can't begin in the directory \(wish.folder): \(String(cString: strerror(errno)))")
         }
         do throws(RunnerFailure) {
             try Preparing(preparation: wish.preparation, variables: variables).run()

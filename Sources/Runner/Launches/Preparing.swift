@@ -86,7 +86,7 @@ struct Preparing {
             }
             let code = errno
             guard code == EEXIST || access(path, F_OK) == 0 else {
-                throw RunnerFailure("can't make the folder \(path)", code: code)
+                throw RunnerFailure("can't make the directory \(path)", code: code)
             }
         }
     }
@@ -120,6 +120,6 @@ struct Preparing {
         let end = ProcessEnd(waitStatus: status, said: "")
         throw RunnerFailure(
             "`\(step.words.joined(separator: " "))`, a step of the start, ended with \(end.text)",
-            fix: "see what it says above")
+            fix: "see its output above")
     }
 }

@@ -69,7 +69,7 @@ extension Placing {
         if let address = PublishedAddresses.missing(for: wish) { return "it has no address \(address)" }
         // mesh's own programs lie beside this one.
         guard !wish.programs.isEmpty, !IdentityPattern.meshOwn.matches(wish.workload) else { return nil }
-        guard access(wish.folder, X_OK) == 0 else { return "the folder \(wish.folder) isn't there" }
+        guard access(wish.folder, X_OK) == 0 else { return "the directory \(wish.folder) isn't there" }
         let search = wish.surroundings.last { $0.hasPrefix("PATH=") }?.dropFirst(5) ?? "/usr/bin:/bin"
         for program in wish.programs {
             let places =

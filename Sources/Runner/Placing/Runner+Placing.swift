@@ -93,7 +93,7 @@ extension Runner {
             guard try !makeWay(in: slot, for: wish, by: placement, placing, at: now) else { return }
             try store(wish, as: slot.number, by: placement)
         } catch {
-            log("\(slot) can't be kept: \(error)")
+            log("\(slot) can't be saved: \(error)")
             return placing.refuse(slot.workload, because: error.description)
         }
         if placing.scope == .host { placing.facts.obstacles[slot.workload] = nil }
@@ -193,7 +193,7 @@ extension Runner {
             mkdir(folder, 0o755)
             var status = stat()
             guard lstat(String(folder.dropLast()), &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
-                throw RunnerFailure("\(folder) is no folder", fix: "remove it: mesh volume remove")
+                throw RunnerFailure("\(folder) is no directory", fix: "remove it: mesh volume remove")
             }
         }
         try OwnFile.replace(path, file.content)

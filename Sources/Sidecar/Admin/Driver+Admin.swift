@@ -106,7 +106,7 @@ extension Driver {
             do {
                 try InstanceFile.write(new.encoded(), to: instanceFolder + "/" + MeshPaths.configurationName)
             } catch {
-                logger.error("the reloaded configuration isn't kept for a replaced sidecar: \(error)")
+                logger.error("the reloaded configuration isn't saved for a replaced sidecar: \(error)")
             }
             logger.info("configuration reloaded: \(changed.joined(separator: ", "))")
         }

@@ -127,7 +127,8 @@ extension Driver {
             "mesh_records_pressed", .gauge,
             "1 while records can't be written or the queue is nearly full; with records: required, no flow opens.",
             core.isRecordingPressed ? 1 : 0)
-        text.family("mesh_queue_drops_total", .counter, "What a full queue or disk refused.") { family in
+        text.family("mesh_queue_drops_total", .counter, "Lines that a full queue or disk refused.") {
+            family in
             family.sample([("queue", "records")], own.dropped)
             family.sample([("queue", "disk")], own.failed)
             family.sample([("queue", "names")], names.refusedCount)
@@ -189,7 +190,7 @@ extension Driver {
             family.sample([("locked", "no")], secrets.unlocked)
         }
         text.single(
-            "mesh_confinement_failures", .gauge, "What the kernel wouldn't let this process give up.",
+            "mesh_confinement_failures", .gauge, "Privileges that the kernel wouldn't let this process drop.",
             counters.confinementFailures + (state?.confinementFailures ?? 0))
         text.family("process_cpu_seconds_total", .counter, "CPU time used.") { family in
             family.sample([], seconds: Driver.seconds(of: CLOCK_PROCESS_CPUTIME_ID))

@@ -30,7 +30,7 @@ extension Driver {
             return
         }
         do { try InstanceFile.write(bytes, to: policyPath) } catch {
-            logger.error("the policy isn't kept for a replaced sidecar: \(error)")
+            logger.error("the policy isn't saved for a replaced sidecar: \(error)")
         }
     }
 
@@ -129,7 +129,7 @@ extension Driver {
         text.single(
             "mesh_policy_epoch", .gauge, "Epoch of the signed policy in force.", status?.head.epoch ?? 0)
         text.single(
-            "mesh_policy_conflict", .gauge, "1 while two policies of one epoch stand against each other.",
+            "mesh_policy_conflict", .gauge, "1 while two policies of one epoch conflict.",
             status?.isFrozen == true ? 1 : 0)
         text.single(
             "mesh_policy_behind", .gauge, "1 while a policy is missing that the own certificate names.",

@@ -72,7 +72,7 @@ extension Driver {
             try InstanceFile.write(addresses, to: instanceFolder + "/" + MeshPaths.addressesName)
         } catch {
             // A replacement of this sidecar couldn't know the addresses that its workload holds.
-            logger.error("addresses not kept, a replaced sidecar will give others: \(error)")
+            logger.error("addresses not saved, a replaced sidecar will give others: \(error)")
         }
     }
 

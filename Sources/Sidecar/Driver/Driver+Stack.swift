@@ -50,7 +50,7 @@ extension Driver: StackClientDelegate {
         choice.kept = range
         guard choice.ranges.own != range else { return }
         logger.warning(
-            "egress names addresses in \(range), which is the mesh to this workload: start it anew")
+            "egress names addresses in \(range), which is the mesh to this workload: restart it")
     }
 
     func revokeEgress(_ endpoint: Endpoint) {
@@ -204,7 +204,7 @@ extension Driver: StackClientDelegate {
 
     package func stack(_ stack: StackClient, ended reason: String) {
         hasLostStack = true
-        logger.error("the userland stack ended, the next frame starts it again: \(reason)")
+        logger.error("the user-space stack ended, the next frame starts it again: \(reason)")
     }
 }
 

@@ -71,7 +71,7 @@ extension Driver {
         case .ended(let why): stateEnded(why)
         case .lost(let why):
             // The launcher starts the next sidecar.
-            fail("the state can't be kept: \(why)")
+            fail("the state can't be saved: \(why)")
             exit(1)
         }
     }
@@ -100,14 +100,14 @@ extension Driver {
     private func stateEnded(_ why: String?) {
         leadsState = false
         let text =
-            why.map { "the state can't be kept: \($0)" } ?? "the state's process has crashed or was killed"
+            why.map { "the state can't be saved: \($0)" } ?? "the state's process has crashed or was killed"
         guard stage != .starting else { return fail(text) }
         guard stateTrouble?.text != text else { return }
         stateTrouble = GroupTrouble(
             kind: .ended, text: text,
-            fix: "it is started again from its folder; its clients have to connect anew")
-        logger.error("\(text); it is started again from its folder")
-        tellLauncher(.refused("\(text); it is started again from its folder"))
+            fix: "it is started again from its directory; its clients have to connect again")
+        logger.error("\(text); it is started again from its directory")
+        tellLauncher(.refused("\(text); it is started again from its directory"))
     }
 
     /// Other replicas may need this one for a moment more, and are told that it ends.

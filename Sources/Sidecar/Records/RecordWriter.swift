@@ -161,7 +161,9 @@ final class RecordWriter: @unchecked Sendable {
             settle(outcome, gap)
             gap = nil
             if let failure = outcome.failure, !wasRefused {
-                warn("records can't be written: \(failure); free the disk or mend the folder's permissions")
+                warn(
+                    "records can't be written: \(failure); free the disk or correct the directory's permissions"
+                )
             } else if wasRefused, !isRefused {
                 warn("records are written again")
             }

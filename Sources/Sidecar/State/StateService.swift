@@ -97,7 +97,7 @@ final class StateService: SocketUser, TurnUser {
     private func startThreads(_ reporter: StateReporter) {
         let folder = folder.descriptors
         let text =
-            "the state runs inside the sidecar until its program is started anew: mesh-launch is too old"
+            "the state runs inside the sidecar until its program is restarted: mesh-launch is too old"
         handler(.report(.log(.warning, text)))
         let descriptors = Sidecar.raiseDescriptorLimit()
         do throws(SystemError) {

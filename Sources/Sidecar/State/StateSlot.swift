@@ -21,8 +21,9 @@ struct StateSlot: @unchecked Sendable {
             do { folder = try StateFolder(path: "\(parent)/slot-\(number)") } catch {
                 if error.isInUse { continue }
                 let isClosed = [EACCES, EPERM].contains(error.code)
-                let fix = isClosed ? " (give it to who launches, or name another MESH_STATE_DIR)" : ""
-                throw SystemError("the state can't be kept\(fix): \(error.stage)", code: error.code)
+                let fix =
+                    isClosed ? " (give it to the user of the launch, or name another MESH_STATE_DIR)" : ""
+                throw SystemError("the state can't be saved\(fix): \(error.stage)", code: error.code)
             }
             do {
                 return StateSlot(number: number, folder: folder, name: try folder.replicaName())

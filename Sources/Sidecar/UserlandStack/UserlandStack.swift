@@ -274,7 +274,7 @@ package final class UserlandStack {
                 do throws(StackMessageError) {
                     take(try StackCommand(bytes), slirp)
                 } catch {
-                    UserlandStack.log("the sidecar sent what can't be read: \(error)")
+                    UserlandStack.log("the sidecar sent an unreadable message: \(error)")
                     isEnded = true
                     return
                 }
@@ -341,7 +341,7 @@ package final class UserlandStack {
     static let socketName = "flows"
 
     static func log(_ text: String) {
-        let line = Array("userland stack: \(text)\n".utf8)
+        let line = Array("user-space stack: \(text)\n".utf8)
         _ = write(2, line, line.count)
     }
 }

@@ -74,7 +74,7 @@ extension EgressPolicy {
         // Its own line allows it, and there was no room.
         case .host: return rule(for: endpoint) ?? Remedy.noEgress
         case .addresses(.lan):
-            return Remedy.noEgress + ": lan has neither this host itself nor what lies behind a router"
+            return Remedy.noEgress + ": lan has neither this host itself nor networks behind a router"
         case .addresses(let addresses): return Remedy.noEgress + ": \(addresses) leaves this host itself out"
         case nil where isPublic && endpoint.address.pointsInward:
             return Remedy.noEgress + ": public leaves private addresses out"

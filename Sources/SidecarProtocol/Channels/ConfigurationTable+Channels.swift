@@ -11,8 +11,8 @@ extension ConfigurationKey {
             """
             The channels that other workloads may hear when this one says `PUBLISH` at `state.mesh:6379`, where their \
             `subscribes` has them, too: names, or patterns as Redis has them. All workloads of the own namespace may, or those \
-            that are named: `orders.*@billing`, `orders.*@shop/*` or `{channels: "orders.*", to: billing}`. What isn't listed \
-            stays among the workload's own instances. Without `consistency`, the state is an `eventual` one.
+            that are named: `orders.*@billing`, `orders.*@shop/*` or `{channels: "orders.*", to: billing}`. Unlisted \
+            channels stay among the workload's own instances. Without `consistency`, the state is an `eventual` one.
             """,
             value: { .text($0.spelling) },
             read: { (text, names) throws(ConfigurationError) in

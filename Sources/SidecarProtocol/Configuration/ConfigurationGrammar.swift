@@ -170,7 +170,7 @@ package enum ConfigurationGrammar {
         guard WorkloadName.isLabel(name) else { throw label(text, "namespace") }
         guard !name.hasPrefix("v--") else {
             throw ConfigurationError(
-                "namespace \"\(name)\" begins with v--, which is kept for versions in names",
+                "namespace \"\(name)\" begins with v--, which is reserved for versions in names",
                 fix: "choose another namespace")
         }
         return name

@@ -26,27 +26,27 @@ extension ConfigurationKey {
             "environment", \.image.environment, form: .pairs, .atNextStart,
             Flag("--env", "NAME=VALUE", "a variable for it"), example: "TZ=UTC",
             """
-            Variables for the program: `{TZ: UTC}` or `[TZ=UTC]`. Beside them a program of the host's has those that \
-            `mesh-launch` was started with, and one of an image those of the image.
+            Variables for the program: `{TZ: UTC}` or `[TZ=UTC]`. A host program also inherits those \
+            of `mesh-launch`, and an image's program those of the image.
             """,
             value: { .text($0) },
             replaces: { $0.prefix { $0 != "=" } == $1.prefix { $0 != "=" } },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.variable(text) }),
         .single(
             "folder", \.image.folder, .atNextStart,
-            Flag("--workdir", "FOLDER", "where it begins, if not here"), example: "/srv",
-            "The folder that the program begins in, if not the launcher's, or the image's.",
+            Flag("--workdir", "DIR", "where it begins, if not here"), example: "/srv",
+            "The directory that the program begins in, if not the launcher's, or the image's.",
             value: { .text($0.isEmpty ? "none" : $0) },
             read: { (text, _) throws(ConfigurationError) in text.lowercased() == "none" ? "" : text }),
         .list(
             "volumes", \.image.volumes, .fixed,
-            Flag("--volume", "SOURCE:FOLDER", "what lies in its image's files, such as data:/var/lib/data"),
+            Flag("--volume", "SOURCE:DIR", "a volume to mount in its image, such as data:/var/lib/data"),
             example: "data:/var/lib/data",
             """
-            What lies in the image's files and outlives the program: `data:/var/lib/data`, a volume that mesh keeps for the \
-            namespace; `./www:/srv/www:ro`, a folder or file of the host's; `memory:/run:size=64m`, in memory alone; \
+            Volumes to mount in the image: `data:/var/lib/data`, a volume that mesh keeps for the \
+            namespace; `./www:/srv/www:ro`, a directory or file of the host's; `memory:/run:size=64m`, in memory alone; \
             `memory/cache:/cache`, the same, shared by the workload's `programs`; `memory/docker.sock:/var/run/docker.sock`, \
-            mesh's read-only Docker API for the namespace; `memory/disk.cache:/cache`, an instance's own folder on the disk, \
+            mesh's read-only Docker API for the namespace; `memory/disk.cache:/cache`, an instance's own directory on the disk, \
             which outlives restarts (`disk-once.cache` doesn't).
             """,
             value: { .text($0.spelling) },
@@ -66,7 +66,7 @@ extension ConfigurationKey {
             read: { (text, _) throws(ConfigurationError) in try Device(parsing: text) }),
         .single(
             "hostname", \.image.hostName, .fixed, example: "web-1",
-            "What a program of an image takes its host's name to be, if not the workload's name (`web`, `web-2`, …).",
+            "The hostname that a program of an image sees, if not the workload's name (`web`, `web-2`, …).",
             value: { .text($0.isEmpty ? "none" : $0) },
             read: { (text, _) throws(ConfigurationError) in
                 text.lowercased() == "none" ? "" : try ConfigurationGrammar.hostName(text)
@@ -74,14 +74,14 @@ extension ConfigurationKey {
         .list(
             "capabilities", \.image.capabilities, .fixed, example: "NET_ADMIN",
             """
-            Rights that root has in an image beyond docker's usual ones (`NET_ADMIN`), or hasn't (`-CHOWN`, `-ALL`). They hold \
+            Capabilities to add to docker's usual ones (`NET_ADMIN`), or to drop (`-CHOWN`, `-ALL`). They hold \
             in the workload's own namespaces alone.
             """,
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.capability(text) }),
         .single(
             "read-only", \.image.isReadOnly, .fixed, example: "true",
-            "Whether a program can't change the files of its image, but for its volumes.",
+            "Whether the image's files are read-only, apart from volumes.",
             value: { .text($0 ? "true" : "false") },
             read: { (text, _) throws(ConfigurationError) in
                 try ConfigurationGrammar.flag(text, of: "read-only")
@@ -115,10 +115,10 @@ extension ConfigurationKey {
         ConfigurationKey(
             name: "instances", form: .pairs, change: .ofKeeping, flag: nil, example: "3",
             explanation: """
-                How many of it `mesh apply` keeps, over all hosts of the domain; `each-host` is one on every host. `{least: 2, \
-                most: 10, processor: 70%}` has as many as their work takes: so many that each uses 70% of the processor time that \
-                it `reserves`; `memory` goes, too, and amounts in place of shares. With `down: 5m` there are fewer once that has \
-                been enough for so long, and with `up: 1m` more once that has been needed for so long.
+                How many instances `mesh apply` runs, over all hosts of the domain; `each-host` is one on every host. `{least: 2, \
+                most: 10, processor: 70%}` scales their number so that each uses 70% of the processor time that \
+                it `reserves`; `memory` works, too, and so do amounts in place of shares. `down: 5m` and `up: 1m` set \
+                how long the load must last before the number falls or rises.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
                 try configuration.place.readInstances(text)
@@ -146,7 +146,7 @@ extension ConfigurationKey {
         ConfigurationKey(
             name: "reserves", form: .pairs, change: .ofKeeping, flag: nil, example: "memory=512MiB",
             explanation: """
-                What each instance is reckoned to need, so that no host gets more than it has: `{memory: 512MiB, \
+                The resources that each instance is expected to need, so that no host gets more than it has: `{memory: 512MiB, \
                 processors: 0.5}`. It limits nothing; `limits` does.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
@@ -162,14 +162,14 @@ extension ConfigurationKey {
             copy: { $1.place.reserve = $0.place.reserve }, extend: { $1.place.reserve = $0.place.reserve }),
         .list(
             "hosts", \.place.conditions, .ofKeeping, example: "disk=ssd",
-            "Where it may run: a host's name, `!b` for every host but b, or labels of hosts (`disk=ssd`, `disk!=ssd`).",
+            "The hosts on which it may run: a host's name, `!b` for every host but b, or labels of hosts (`disk=ssd`, `disk!=ssd`).",
             value: { .text($0.spelling) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.condition(text) }),
         .single(
             "exclusive", \.place.isExclusive, .ofKeeping, example: "true",
             """
-            Whether it must never run twice, not for a moment either: it then stays on one host until `mesh hosts drain`. What has \
-            a named volume does so by itself.
+            Whether it must never run twice, even for a moment: it then stays on one host until `mesh hosts drain`. A \
+            named volume implies this.
             """,
             value: { .text($0 ? "true" : "false") },
             read: { (text, _) throws(ConfigurationError) in
@@ -178,7 +178,7 @@ extension ConfigurationKey {
         .single(
             "copies", \.place.data.copies, .ofKeeping, example: "2",
             """
-            On how many hosts the data of its named volumes lies, its own host included. The copies are renewed each minute, \
+            On how many hosts the data of its named volumes is stored, its own host included. The copies are renewed each minute, \
             for which the program pauses for less than a second.
             """,
             value: { .text("\($0)") },
@@ -197,7 +197,7 @@ extension ConfigurationKey {
             name: "backup", form: .pairs, change: .ofKeeping, flag: nil,
             example: "{to: /mnt/backups, keep: 14}",
             explanation: """
-                Encrypted backups of its named volumes by restic, `to` a folder, `host:NAME` or a repository such as `s3:…`. `at` is a \
+                Encrypted backups of its named volumes by restic, `to` a directory, `host:NAME` or a repository such as `s3:…`. `at` is a \
                 time as `schedule` has it, daily without it; `keep` the number of backups that stay, 7 without it; `before` a \
                 shell's command that runs in the workload first; `password` a key of your own, in place of one that `mesh apply` \
                 makes and prints. `trial: files` keeps the weekly trial from starting the service. Keys that begin with `AWS_` \

@@ -10,7 +10,7 @@ extension ConfigurationKey {
             example: "memory=512MiB",
             explanation: """
                 The most that the program may take, with all that it starts: `{memory: 512MiB, processors: 0.5, processes: 100}`. \
-                Who wants more memory is ended by the kernel, and `mesh ps` says so. Of processors and processes it gets no more. \
+                The kernel kills a program that exceeds its memory, and `mesh ps` says so. Processor time and processes are capped. \
                 `mesh check` says where limits act; elsewhere it runs without.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in

@@ -7,11 +7,11 @@ extension ConfigurationKey {
         ConfigurationKey(
             name: "schedule", form: .pairs, change: .ofKeeping, flag: nil, example: "0 3 * * mon-fri",
             explanation: """
-                The times at which `mesh apply` has it started, in place of keeping it running: minute, hour, day, month and \
-                day of the week, as cron has them; `@daily` and its like; or `@every 10m`. With more to say: `{at: "0 3 * * *", \
-                zone: Europe/Berlin, overlap: forbid, late: 1h}`. `overlap` is for a time that comes while it still runs: \
-                `forbid` leaves it out, `allow` runs another one beside it, `replace` ends the first. Times that passed while the \
-                host was off are made up for by one start, unless the last is longer ago than `late`. With `restart: \
+                The times at which `mesh apply` starts the program, instead of keeping it running: minute, hour, day, month and \
+                day of the week, as cron has them; `@daily` and similar; or `@every 10m`. The long form: `{at: "0 3 * * *", \
+                zone: Europe/Berlin, overlap: forbid, late: 1h}`. `overlap` applies if the last run is still \
+                going: `forbid` skips the new one, `allow` runs another one beside it, `replace` ends the first. Runs that were missed \
+                while the host was off cause one start, unless the last is older than `late`. With `restart: \
                 on-failure` it is tried again until it succeeds.
                 """,
             read: { (text, _, configuration) throws(ConfigurationError) in
@@ -34,9 +34,9 @@ extension ConfigurationKey {
         .single(
             "ready", \.readiness, form: .health, .ofKeeping, example: "http://localhost:8080/ready",
             """
-            How `mesh apply` finds out whether callers are to find the program: before, and while it isn't so, its name leads to \
-            its other instances, or nowhere, and what is connected stays. `health` is for as long as `health` says so; else it \
-            is a check as that key has it. Without this key callers reach the program as soon as it listens.
+            A readiness check for `mesh apply`. Only ready instances receive new \
+            connections, and existing ones stay open. The value `health` reuses that key's check; any \
+            other value is a check of the same form. Without this key callers reach the program as soon as it listens.
             """,
             value: { $0?.value ?? .text("none") },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.readiness(text) }),

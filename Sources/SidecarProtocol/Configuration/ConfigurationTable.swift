@@ -49,7 +49,7 @@ extension ConfigurationKey {
             "command", \.command, form: .command, .atNextStart, example: "[nginx, -c, /etc/nginx/web.conf]",
             """
             The program and its arguments, a list entry each. No shell reads them, so that `$HOME` and `~` stay as \
-            they are. The words after `--` stand in place of it.
+            they are. The words after `--` override it.
             """,
             value: { .text($0) }, read: { text, _ in text }),
         .list(
@@ -59,16 +59,16 @@ extension ConfigurationKey {
             name, and a command or `{command: [python3, worker.py], environment: {QUEUE: mail}, folder: jobs, restart: \
             on-failure}`. One that ends is started again, unless its `restart` is `on-failure` or `never`. The \
             certificate names the first one's executable. Each may have an `image` of its own, and with it `entrypoint`, \
-            `user`, `volumes`, `devices`, `capabilities`, `read-only` and `stop-signal`. `needs: [proxy, "migrate:completed"]` has others \
-            begin, or succeed, before it; a `helper: true` ends with the others. With a `health` of its own one that is unhealthy \
-            is started anew alone, and with `ready` callers find the workload only while that program is ready, too.
+            `user`, `volumes`, `devices`, `capabilities`, `read-only` and `stop-signal`. `needs: [proxy, "migrate:completed"]` waits for \
+            others to start, or to succeed; a `helper: true` ends with the others. A program with its own `health` is restarted \
+            alone when it is unhealthy, and with `ready` callers find the workload only while that program is ready, too.
             """,
             value: \.value,
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.program(text) }),
         .single(
             "ends", \.ends, .atNextStart, example: "any",
             """
-            With which of `programs` the workload ends: `all`, once none of them is started again; `any`, with the first; \
+            The program whose end ends the workload: `all`, once none of them is started again; `any`, with the first; \
             or the name of one. Its exit code is that program's.
             """,
             value: { .text($0) },
@@ -96,8 +96,8 @@ extension ConfigurationKey {
             example: "8080",
             """
             The ports that the program listens on. `8080` is `8080/tcp`; `{port: 8080, protocol: tcp}` says the same. `auto`, \
-            which holds without this key, serves all TCP ports on which the program listens to those whom `accepts` \
-            names, but for those on 127.0.0.1 alone. UDP has to be named. `any` serves UDP ports, too, and where \
+            the default, serves all TCP ports on which the program listens to the callers that \
+            `accepts` names, except those on 127.0.0.1 alone. UDP has to be named. `any` serves UDP ports, too, and where \
             a program of the host's listens on 127.0.0.1 alone, those. `80:8080` (or `{port: 80, to: 8080}`) has callers dial 80 where \
             the program listens on 8080. Of a range, `50000-50100/udp`, the ports that the program has open are served.
             """, none: "auto", value: { .text($0.description) },
@@ -107,7 +107,8 @@ extension ConfigurationKey {
         ).withTargets(),
         .list(
             "accepts", \.accepts, form: .callers, .live,
-            Flag("--accept", "WHO[:PORT,…]", "who may call it, and on which ports"), example: "client:8080",
+            Flag("--accept", "WHO[:PORT,…]", "workloads that may call it, and on which ports"),
+            example: "client:8080",
             """
             The workloads that may call this one, on all ports of `serves` or on those named: `client`, \
             `client:8080,8081` or `{from: client, ports: [8080]}`. `*` is every workload of the own namespace, \
@@ -126,7 +127,9 @@ extension ConfigurationKey {
             }),
         .list(
             "calls", \.calls, .live,
-            Flag("--call", "NAME[:PORT]", "whom it may call; with a port, the call waits for its callee"),
+            Flag(
+                "--call", "NAME[:PORT]",
+                "workloads that it may call; with a port, the call waits for its callee"),
             example: "db:5432",
             """
             The workloads that this one may call, as `db.mesh`. With a port, a connection is taken at once and waits \
@@ -146,7 +149,7 @@ extension ConfigurationKey {
             """
             Where the program may go outside the mesh: names, IPv4 addresses, networks (`10.0.0.0/8:5432`), `lan` (the \
             private networks that the host is in) or `public` (everything but the host itself, its links and private \
-            addresses). After the colon stands a port or a range, `8000-8100`; without it, all are open. A name never \
+            addresses). A port or a range follows the colon, `8000-8100`; without it, all are open. A name never \
             leads to a private address, and a network never to the host itself: list such an address. `localhost` is the \
             workload's own.
             """,
@@ -160,7 +163,7 @@ extension ConfigurationKey {
             The ports of the host that lead to the program, for clients outside the mesh: `8080`, `443:8443` (the host's, \
             then the program's), `127.0.0.1:80:8080` or `53/udp`. `{port: 443, to: 8443, from: [192.0.2.0/24]}` takes \
             connections of those networks alone; `proxy: v2` (or `v1`) tells the program of its clients by the PROXY \
-            protocol, and `accept-proxy: true` wants the clients to say so of theirs. `443:web:8443` leads to a workload \
+            protocol, and `accept-proxy: true` requires such a header from the clients. `443:web:8443` leads to a workload \
             that `calls` names; a launch with such lines alone needs no command.
             """,
             value: { $0.value },
@@ -173,7 +176,7 @@ extension ConfigurationKey {
             Flag("--datapath", "PATH", "auto, veth or slirp", words: ["auto", "veth", "slirp"]),
             example: "slirp",
             """
-            How the program's connections reach the sidecar: `veth`, by the kernel; `slirp`, by a userland stack, where \
+            How the program's connections reach the sidecar: `veth`, by the kernel; `slirp`, by a user-space TCP/IP stack, where \
             the kernel permits no more. `auto` takes the first that works. [DATAPATHS.md](DATAPATHS.md) lists the differences.
             """,
             value: { .text($0.rawValue) },
@@ -189,8 +192,8 @@ extension ConfigurationKey {
             example: "eventual",
             """
             The kind of state that the workload's instances share at `state.mesh:6379`, by Redis's protocol. `eventual`: each \
-            answers by itself, and they merge. `strong`: they agree on each change, and every one shows what was answered \
-            anywhere before; more than half of them have to be there. `witness`: this one votes in a strong state of two others, \
+            answers by itself, and they merge. `strong`: they agree on each change, reads are \
+            linearizable, and a majority has to be up. `witness`: this one votes in a strong state of two others, \
             so that either of them may fail, and holds none of it. `none`: there is no state.
             """,
             value: { .text($0.rawValue) },
@@ -206,7 +209,7 @@ extension ConfigurationKey {
         .single(
             "conditional", \.state.conditional, .fixed, example: "warn",
             """
-            What becomes of commands that are atomic on their own replica only (`SET NX`, `WATCH`, scripts): `allow`, \
+            How to treat commands that are atomic on their own replica only (`SET NX`, `WATCH`, scripts): `allow`, \
             `warn` in the sidecar's log, or `deny`.
             """,
             value: { .text($0.rawValue) },
@@ -214,15 +217,15 @@ extension ConfigurationKey {
         .single(
             "memory", \.state.memory, .fixed, example: "1GiB",
             """
-            What the state's keys and values may take; writes beyond are refused. `256MiB`, `256MB`, `256Mi` and `256m` \
-            are one and the same, as docker reads them: a unit is always 1,024 of the next smaller one.
+            The memory that the state's keys and values may take; writes beyond are refused. `256MiB`, `256MB`, `256Mi` and `256m` \
+            are equal, as in docker: a unit is always 1,024 of the next smaller one.
             """,
             value: { .text("\($0)") },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.memory(text) }),
         .single(
             "replicas", \.state.replicas, .fixed, example: "5",
             """
-            Under `consistency: strong`: how many instances vote on each change, 3 where nothing is said. Of three, one may \
+            Under `consistency: strong`: how many instances vote on each change, 3 by default. Of three, one may \
             fail; of five, two. Further instances have all of the state, and don't vote.
             """,
             value: { .text("\($0)") },
@@ -234,15 +237,15 @@ extension ConfigurationKey {
             "sockets", \.sockets, .fixed,
             Flag("--socket", "PATH", "a unix socket that stays reachable for it"),
             example: "/run/postgresql",
-            "The unix sockets of the host, or folders of them, that are otherwise hidden from the program.",
+            "The unix sockets of the host, or directories of them, that are otherwise hidden from the program.",
             value: { .text($0) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.socketPath(text) }),
         .list(
             "listen", \.listen, .fixed,
             Flag("--listen", "ADDRESS:PORT", "where its sidecar listens for peers"), example: "0.0.0.0:7500",
             """
-            Where the sidecar listens for others: what a firewall has to let in. Callers of the same host then come this \
-            way, too, and their bytes are sealed as all others are. Without it, a free port \
+            The address at which the sidecar listens for peers, which a firewall has to let in. Callers of the same host then come this \
+            way, too, and their bytes are encrypted like all others. Without it, a free port \
             of all addresses.
             """,
             value: { .text($0) },
@@ -251,7 +254,7 @@ extension ConfigurationKey {
             }),
         .list(
             "advertise", \.advertise, .fixed,
-            Flag("--advertise", "ADDRESS:PORT", "what peers are told to dial instead"),
+            Flag("--advertise", "ADDRESS:PORT", "the address that peers dial instead"),
             example: "192.0.2.7:7500",
             "The addresses that peers are told to dial in place of those of `listen`, as behind a NAT.",
             value: { .text($0) },
@@ -261,10 +264,10 @@ extension ConfigurationKey {
         .single(
             "records", \.records, .live,
             Flag(
-                "--records", "KIND", "optional, or required: no new flow while its records can't be kept",
+                "--records", "KIND", "optional, or required: no new flow while its records can't be written",
                 words: ["optional", "required"]),
             example: "required",
-            "What becomes of new flows while their records can't be written: `optional`, they open; `required`, none does.",
+            "How to treat new flows while their records can't be written: `optional`, they open; `required`, none does.",
             value: { .text($0.rawValue) },
             read: { (text, _) throws(ConfigurationError) in try ConfigurationGrammar.recordKeeping(text) }),
         .single(
@@ -289,7 +292,7 @@ extension ConfigurationKey {
                 "keep its output for mesh logs, such as 10mb a file, or file; not of a terminal"),
             example: "10MiB",
             """
-            How much is kept of what the program says, for `mesh logs`, where its standard output isn't a terminal: the size \
+            How much of the program's output is kept for `mesh logs`, where its standard output isn't a terminal: the size \
             of a file, of which there are five, or three by `10mb,keep=3` (docker's `max-size` and `max-file`). `file` is \
             `20mb`. The output then goes to those files alone.
             """,
@@ -302,8 +305,8 @@ extension ConfigurationKey {
         .single(
             "health", \.health, form: .health, .ofKeeping, example: "http://localhost:8080/health",
             """
-            How `mesh apply` finds out whether the program does its work: a page or port of its own \
-            (`tcp://localhost:5432`), or a command that runs inside, such as `[pg_isready, -q]`. With more to say: \
+            The program's health check for `mesh apply`: a page or port of its own \
+            (`tcp://localhost:5432`), or a command that runs inside, such as `[pg_isready, -q]`. The long form: \
             `{test: …, interval: 30s, timeout: 30s, retries: 3, start-period: 0s, restart: true}`, as in docker's \
             `healthcheck`; `restart: false` leaves an unhealthy program alone.
             """,
@@ -312,7 +315,7 @@ extension ConfigurationKey {
         .single(
             "restart", \.restart, .ofKeeping, example: "on-failure",
             """
-            After which ends `mesh apply` starts the program again: `always`, `on-failure` (not after exit code 0, nor a \
+            When `mesh apply` restarts the program: `always`, `on-failure` (not after exit code 0, nor a \
             signal that asks it to end) or `never`, which docker calls `no`.
             """,
             value: { .text($0.rawValue) },
@@ -320,9 +323,9 @@ extension ConfigurationKey {
         .list(
             "needs", \.needs, .ofKeeping, example: "db:healthy",
             """
-            The workloads that `mesh apply` has to have before it starts this one: `db` or `db:started` runs, \
-            `db:healthy` is so by its `health`, `migrate:completed` has ended with exit code 0. It isn't allowed to call \
-            them by that; `calls` does it.
+            The workloads that `mesh apply` waits for before it starts this one: `db` or `db:started` runs, \
+            `db:healthy` passes its `health` check, `migrate:completed` has ended with exit code 0. This doesn't permit \
+            calls to them; `calls` does.
             """,
             value: { .text($0.spelling) },
             read: { (text, names) throws(ConfigurationError) in

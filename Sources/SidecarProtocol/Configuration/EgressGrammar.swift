@@ -66,7 +66,7 @@ extension WorkloadConfiguration.Egress {
         }
         guard host != "mesh", !host.hasSuffix(".mesh") else {
             throw ConfigurationError(
-                "\"\(text)\" is inside the mesh, and egress is for what lies outside",
+                "\"\(text)\" is inside the mesh, and egress is for hosts outside",
                 fix: "name the workload in calls")
         }
         return .host(host)
@@ -119,7 +119,7 @@ extension WorkloadConfiguration.Egress {
         guard let address = IPv4Address(host), AddressReach(address) == .never else { return nil }
         guard !MeshRange.original.contains(address) else {
             return ConfigurationError(
-                "\"\(text)\" is an address inside the mesh, and egress is for what lies outside",
+                "\"\(text)\" is an address inside the mesh, and egress is for hosts outside",
                 fix: "name the workload in calls")
         }
         return ConfigurationError(

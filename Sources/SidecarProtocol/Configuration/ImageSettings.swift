@@ -81,10 +81,10 @@ extension ConfigurationGrammar {
     /// `SOURCE:TARGET`, and after another colon docker's options: `ro`, and those that change nothing here.
     package static func volume(_ text: String) throws(ConfigurationError) -> Volume {
         let fix =
-            "write NAME:/FOLDER, /HOST/FOLDER:/FOLDER or memory:/FOLDER, and :ro behind it for reading only"
+            "write NAME:/DIR, /HOST/DIR:/DIR or memory:/DIR, and :ro behind it for reading only"
         let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
         guard (2...3).contains(parts.count), !parts[0].isEmpty, !text.utf8.contains(0) else {
-            throw ConfigurationError("the volume \"\(text)\" isn't SOURCE:FOLDER", fix: fix)
+            throw ConfigurationError("the volume \"\(text)\" isn't SOURCE:DIR", fix: fix)
         }
         let target = try volumeTarget(parts[1])
         var isReadOnly = false
@@ -133,7 +133,8 @@ extension ConfigurationGrammar {
             !text.utf8.contains(0)
         else {
             throw ConfigurationError(
-                "a volume can't lie at \"\(text)\"", fix: "write a whole path in the image, without . and ..")
+                "a volume can't be mounted at \"\(text)\"",
+                fix: "write a whole path in the image, without . and ..")
         }
         return "/" + parts.joined(separator: "/")
     }
@@ -145,7 +146,7 @@ extension ConfigurationGrammar {
         else {
             throw ConfigurationError(
                 "\"\(text)\" can't be a volume's name",
-                fix: "use letters, digits, _, . and -, or begin a folder of the host's with / or ./")
+                fix: "use letters, digits, _, . and -, or begin a directory of the host's with / or ./")
         }
         return text
     }

@@ -13,7 +13,7 @@ package struct LaunchOption: Sendable {
     package static let all = [
         LaunchOption("--config", takesFile: true, "the workload's config file"),
         LaunchOption("--join", "run beside another instance of this name that has another config"),
-        LaunchOption("--keep-changes", "what it changes in its image's files is there at its next start"),
+        LaunchOption("--keep-changes", "keep its changes to the image's files for its next start"),
         LaunchOption("--log-stderr", "the sidecar logs to standard error, not to its file"),
         LaunchOption("--print-config", "print the configuration as YAML, and end"),
         LaunchOption("--dry-run", "print what would be done, and end"),

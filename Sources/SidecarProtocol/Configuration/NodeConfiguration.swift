@@ -158,10 +158,10 @@ package struct NodeConfigurationKey: Sendable {
         NodeConfigurationKey(
             name: "discover", place: \.discover, example: "hosts",
             explanation: """
-                By what else this node finds others: `hosts` connects to every host of the domain where it has said that \
-                it is, so that they know each other when a seed ends. `lan` greets those of the same local network by multicast, so that \
+                Further ways in which this node finds others: `hosts` connects to every host of the domain where it has said that \
+                it is, so that they know each other when a seed ends. `lan` announces this host on the local network by multicast, so that \
                 they find each other when addresses have changed. `mesh invite` and `mesh join` write these two. `internet` also leaves \
-                this host's address in BitTorrent's public hash table, and looks for the others there: see \
+                this host's address in BitTorrent's public DHT, and looks for the others there: see \
                 [HOSTS.md](HOSTS.md#over-the-internet).
                 """,
             read: { (text) throws(ConfigurationError) in
@@ -173,13 +173,13 @@ package struct NodeConfigurationKey: Sendable {
             name: "relay", place: \.relay, example: "10MB",
             explanation: """
                 Whether calls between other hosts, of which neither can connect to the other, may go through this one: `on` \
-                (which is so without this line), `off`, or so many bytes a second at most, for all of them together.
+                (the default), `off`, or a limit in bytes a second for all of them together.
                 """,
             read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.relay(text) }),
         NodeConfigurationKey(
             name: "bootstrap", place: \.bootstrap, example: "dht.example.com:6881",
             explanation: """
-                With `discover: internet`: the nodes of the hash table that are asked first. Without this line these are \
+                With `discover: internet`: the DHT nodes that are asked first. Without this line these are \
                 the usual public ones.
                 """,
             read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.seed(text) }),
@@ -187,7 +187,7 @@ package struct NodeConfigurationKey: Sendable {
             name: "zone", place: \.zone, example: "eu-west-1a",
             explanation: """
                 Where this host stands: a building, a provider's zone. Callers prefer instances of their own zone to those \
-                of others. Without this line it is what `mesh hosts label HOST zone=eu-west-1a` says.
+                of others. Without this line it is the zone that `mesh hosts label HOST zone=eu-west-1a` sets.
                 """,
             read: { (text) throws(ConfigurationError) in try Zone(parsing: text).name }),
     ]
@@ -206,7 +206,7 @@ extension ConfigurationGrammar {
         }
         guard bytes >= Double(Limits.relayRateMinimum), bytes < Double(1 << 50) else {
             throw ConfigurationError(
-                "\"\(text)\" isn't a rate that calls could live by", fix: "write 64KB at least, or off")
+                "\"\(text)\" is too low a rate for calls", fix: "write 64KB at least, or off")
         }
         return rate
     }

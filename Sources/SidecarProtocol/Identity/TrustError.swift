@@ -27,7 +27,7 @@ package enum TrustError: Error, Equatable, Sendable, CustomStringConvertible {
                 + " install the domain's newest bundle"
         case .removedRoot(let keyID):
             "the issuer is signed by the root \(keyID.hex), whose host was removed: this issuer's host comes back by"
-                + " a new code, and mesh join --leave"
+                + " a new join token, and mesh join --leave"
         case .wrongIssuer: "the certificate was signed by another issuer than the one sent with it"
         case .badSignature(let kind): "the \(kind) certificate's signature is wrong"
         case .notYetValid(let kind, let milliseconds):

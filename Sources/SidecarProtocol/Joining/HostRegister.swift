@@ -211,10 +211,10 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .unknown: "the inviting host has forgotten this code; make a new one there: mesh invite"
+        case .unknown: "the inviting host has forgotten this token; make a new one there: mesh invite"
         case .used(let host):
-            "this code has been used, by the host \(host); make a new one: mesh invite, with --hosts for several"
-        case .late: "this code's time is over; make a new one on the inviting host: mesh invite"
+            "this token has been used, by the host \(host); make a new one: mesh invite, with --hosts for several"
+        case .late: "this token has expired; make a new one on the inviting host: mesh invite"
         case .joined: "a host with this key has joined already; see mesh hosts"
         case .tooManyInvitations:
             "\(Limits.invitationsMaximum) invitations are open; wait until one is over, ten minutes at most, or"
@@ -224,8 +224,8 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
                 + " gone: mesh hosts remove"
         case .unregistered(let host):
             "the host \(host) wasn't let in by an invitation, or was removed; have its issuer signed by mesh"
-                + " trust request and sign, or let it join anew"
-        case .removed: "the policy in force has removed this host; let it join anew: mesh join --leave"
+                + " trust request and sign, or let it join again"
+        case .removed: "the policy in force has removed this host; let it join again: mesh join --leave"
         case .noManager: "this host is no manager, and has no root's key; do it on one that mesh hosts shows"
         case .tooManyManagers:
             "the domain has \(Limits.managersMaximum) managers, which is the maximum; remove one first: mesh hosts remove"
@@ -237,7 +237,7 @@ package enum JoinRefusal: Error, Equatable, Sendable, CustomStringConvertible {
         case .otherClock(let milliseconds):
             "this host's clock is \(JoinRefusal.span(milliseconds)) \(milliseconds < 0 ? "behind" : "ahead of")"
                 + " the inviting host's; set the one that is wrong (timedatectl set-ntp true), and use the"
-                + " same code again"
+                + " same token again"
         }
     }
 

@@ -70,7 +70,7 @@ package enum PolicyError: VersionedFieldsError, Equatable, Sendable, CustomStrin
             "it was issued \(milliseconds) ms from now: check the clocks"
         case .olderEpoch(let epoch, let held): "the policy has epoch \(epoch), the one in force \(held)"
         case .frozen(let epoch):
-            "two policies of epoch \(epoch) stand against each other, so none is taken that doesn't settle"
+            "two policies of epoch \(epoch) conflict, so none is taken that doesn't settle"
                 + " both: sign one with `mesh policy apply --settle`"
         case .revokedKey(let keyID): "the policy in force revokes the policy key \(keyID.hex)"
         case .wrongHead(let found, let expected):

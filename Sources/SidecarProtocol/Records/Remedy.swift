@@ -65,8 +65,8 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
             description =
                 "start \(destination.name), with --name \(destination.name)"
                 + (port == 0 ? "" : " --serve \(refusal.served)") + " --accept \(caller)"
-        case Remedy.notReached: description = "see mesh ping \(destination.name) for what stands between"
-        case Remedy.down: description = "see what \(destination.name) itself says: nothing listens there"
+        case Remedy.notReached: description = "see mesh ping \(destination.name) for the cause"
+        case Remedy.down: description = "see the output of \(destination.name): nothing listens there"
         default:
             guard let advice = Remedy.policy(rule, from: source, to: destination, port: port) else {
                 return nil

@@ -68,7 +68,7 @@ package struct BackupSettings: Hashable, Sendable {
         guard isHost || ["/", "s3:", "b2:", "rest:"].contains(where: text.hasPrefix) else {
             throw ConfigurationError(
                 "\"\(text)\" is no place for backups",
-                fix: "write a folder's whole path, host:NAME, or s3:…, b2:… or rest:… as restic does")
+                fix: "write a directory's whole path, host:NAME, or s3:…, b2:… or rest:… as restic does")
         }
         return text
     }

@@ -156,6 +156,6 @@ private struct CronField: Sendable {
             "\"\(text)\" is no \(what)",
             fix: "write * or \(range.lowerBound) to \(range.upperBound)"
                 + (names.isEmpty ? "" : ", or a name such as \(names[1].prefix(3))")
-                + "; lists, 1-5 and */5 go, too")
+                + "; lists, 1-5 and */5 work, too")
     }
 }

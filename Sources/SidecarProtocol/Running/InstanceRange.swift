@@ -126,7 +126,7 @@ extension PlaceSettings {
         }
         if range.processor == nil, range.memory == nil {
             return ConfigurationError(
-                "instances doesn't say what their number goes by", fix: "add processor: 70%, or memory: 70%")
+                "instances names no target to scale by", fix: "add processor: 70%, or memory: 70%")
         }
         if case .share? = range.processor, reserve.processors == 0 {
             return ConfigurationError(
@@ -140,7 +140,7 @@ extension PlaceSettings {
         }
         if isExclusive {
             return ConfigurationError(
-                "what must never run twice can't have several instances", fix: "write instances: 1")
+                "an exclusive workload can't have several instances", fix: "write instances: 1")
         }
         return nil
     }
@@ -180,7 +180,7 @@ extension InstanceRange {
         func span(_ item: CBOR) throws(CBORError) -> MonotonicTime.Span? {
             if item == .null { return nil }
             guard case .unsigned(let number) = item, number <= Limits.scaleSpanMaximum.milliseconds else {
-                throw .unexpected(field: "patience of instances")
+                throw .unexpected(field: "timeout of instances")
             }
             return .milliseconds(number)
         }

@@ -75,7 +75,7 @@ extension ConfigurationGrammar {
         ]
         guard let condition = conditions[word] else {
             throw ConfigurationError(
-                "\"\(word)\" is nothing that a workload can wait for",
+                "\"\(word)\" isn't a condition that a workload can wait for",
                 fix: "write \(parts[parts.count - 1]):started, :healthy or :completed")
         }
         return Need(workload: workload, condition: condition)
@@ -91,7 +91,7 @@ extension ConfigurationGrammar {
             throw ConfigurationError(
                 "restart: \(text) isn't known",
                 fix: word.hasPrefix("on-failure:")
-                    ? "write on-failure; it tries again for ever, ever more seldom"
+                    ? "write on-failure; it retries indefinitely with growing delays"
                     : "write always, on-failure or no")
         }
     }

@@ -65,7 +65,7 @@ extension SessionError: CustomStringConvertible {
             "it has chosen version \(chosen), which isn't the highest in common with its \(peer)"
         case .noCommonVersion(let peer): "no version is in common: it has \(peer)"
         case .handshake(let error): "the handshake fails: \(error)"
-        case .handshakePayload(let error): "what the handshake carries can't be read: \(error)"
+        case .handshakePayload(let error): "the handshake's payload can't be read: \(error)"
         case .untrusted(let why): "it isn't trusted: \(why)"
         case .otherIdentity(let expected, let found): "it is \(found), and not \(expected)"
         case .handshakeTimeout: "the handshake has taken too long"
@@ -77,10 +77,10 @@ extension SessionError: CustomStringConvertible {
         case .unexpectedStream(let stream): "a frame on stream \(stream.number), which isn't open"
         case .creditExceeded(let stream): "more bytes on stream \(stream.number) than there was credit for"
         case .unexpectedRekey: "a new handshake's frame that nothing led to"
-        case .silence: "it says nothing any more"
+        case .silence: "it has gone silent"
         case .malformedMessage(let error): "a message makes no sense: \(error)"
         case .tooManyRecords: "more records came than may come at once"
-        case .over: "the session has lasted its time"
+        case .over: "the session has reached its maximum age"
         }
     }
 }

@@ -43,7 +43,7 @@ extension SidecarCore {
         guard now.monotonic - since >= patience, !isDialled(replica) else { return }
         links[id]?.stateAwaited = now.monotonic
         replicas[peer]?.dialsBeside &+= 1
-        log(.info, "replica \(peer) owes a word, and is dialled beside its session")
+        log(.info, "replica \(peer) hasn't answered, and is dialled beside its session")
         dial(replica: peer)
     }
 

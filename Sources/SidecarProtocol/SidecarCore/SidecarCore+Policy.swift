@@ -207,7 +207,7 @@ extension SidecarCore {
             isPlain ? .notice : .error,
             (isPlain
                 ? "policies that were signed apart hold together"
-                : "two policies of epoch \(policy.head.epoch) stand against each other")
+                : "two policies of epoch \(policy.head.epoch) conflict")
                 + " (\(policyHeads.map(\.description).joined(separator: " and "))): the strictest verdict of"
                 + " all holds, until one is signed that takes their place")
         effects.append(.persistPolicy(policy.encoded))

@@ -27,8 +27,8 @@ extension SidecarCore {
         guard isUnrecordable != before else { return }
         let what =
             isPressed
-            ? "records can't be kept, and the config requires them: no flow opens until they can"
-            : "records are kept again: flows open again"
+            ? "records can't be written, and the config requires them: no flow opens until they can"
+            : "records are written again: flows open again"
         adaptEgressToRecords()
         log(isPressed ? .error : .notice, what)
     }

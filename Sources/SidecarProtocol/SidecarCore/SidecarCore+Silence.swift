@@ -108,7 +108,7 @@ extension SidecarCore {
         else { return }
         links[id]?.hearing.isMute = true
         if link.isRetired { return endIfGone(id) }
-        log(.info, "a session with \(name) says nothing, its instance is dialled beside it")
+        log(.info, "a session with \(name) is silent; its instance is dialled again")
         timers.remove(.redial(name, instance))
         connect(name)
     }

@@ -223,7 +223,7 @@ extension NodeRegistration {
         leaf = try fields.bytes(1, "leaf", maximum: Limits.certificateBytesMaximum)
         issuer = try fields.bytes(2, "issuer", maximum: Limits.certificateBytesMaximum)
         tombstone = try fields.bytes(3, "tombstone", maximum: Limits.tombstoneBytesMaximum)
-        instanceFolder = try fields.text(4, "instance folder", maximum: Limits.pathBytesMaximum)
+        instanceFolder = try fields.text(4, "instance directory", maximum: Limits.pathBytesMaximum)
         launcherProcessID = try fields.processID(5)
     }
 }

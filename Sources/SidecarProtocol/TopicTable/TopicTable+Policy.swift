@@ -111,7 +111,7 @@ extension TopicTable {
                         isPlain ? .notice : .error,
                         isPlain
                             ? "policies that were signed apart hold together until the next one: \(heads)"
-                            : "two policies of one epoch stand against each other: \(heads)"))
+                            : "two policies of one epoch conflict: \(heads)"))
                 keep(signed, effects: &effects)
             case .beacon(let bytes, let sender): tellAll([.beacon(bytes)], except: sender, effects: &effects)
             case .refused(let error, let peer):

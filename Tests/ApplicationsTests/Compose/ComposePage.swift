@@ -7,33 +7,33 @@ enum ComposePage {
     private static let beginning = """
         # Compose files
 
-        `mesh apply` runs the compose file of the folder as it is: each service behind a sidecar and an identity of its own.
+        `mesh apply` runs the compose file in the current directory unchanged. Each service gets its own sidecar and identity.
 
         ```sh
-        mesh plan                    # what becomes of each line; nothing runs yet
+        mesh plan                    # shows how each line is handled; nothing runs yet
         mesh apply                   # or: mesh apply compose.yaml -f more.yaml --profile debug --env-file prod.env
         mesh ps                      # and mesh logs shop/web
         mesh run web ./manage migrate
         mesh rm compose.yaml         # ends all of them, on all hosts; volumes stay
         ```
 
-        A line that can't be done is refused, with what to do instead, and then nothing is changed. What is done otherwise is
-        said. `mesh plan --json` has all of it for programs, and ends with exit code 2 where a line is refused.
+        mesh refuses a line that it can't follow, suggests an alternative, and changes nothing. It lists all differences in
+        behaviour. `mesh plan --json` prints the same for programs, and exits with 2 if a line is refused.
 
         | | |
         | --- | --- |
         | files | `compose.yaml`, `compose.yml`, `docker-compose.yml` or `.yaml` with its override; several files, `include`, `extends`, `COMPOSE_FILE` |
         | variables | of the shell, then of `.env`: `${NAME}`, `${NAME:-default}`, `${NAME:?message}`, `${NAME:+other}`; `$$` is a plain `$` |
-        | names | the project is a namespace, called as its folder is: `shop/web`. Services find each other as `web`, and by `container_name`, `hostname`, aliases and links |
-        | who calls whom | services that share a network, on every port. Others can't, on whatever port |
-        | outside | `public` and `lan`, but for services whose networks are all `internal` |
-        | images | fetched where they are missing, and [built](IMAGES.md#building) by `buildah`; `mesh apply --build` builds anew, and `--pull` does both |
+        | names | the project is a namespace, named after its directory: `shop/web`. Services find each other as `web`, and by `container_name`, `hostname`, aliases and links |
+        | access | services that share a network can call each other on every port; others can't |
+        | outside | `public` and `lan`, except for services whose networks are all `internal` |
+        | images | pulled if they are missing, and [built](IMAGES.md#building) by `buildah`; `mesh apply --build` rebuilds, and `--pull` does both |
         | volumes | `mesh volume list`, `backup shop/data data.tar.gz`, `restore shop/data data.tar.gz`, `remove`; [copies and moves](DATA.md) |
 
         ## Differences from docker compose
 
-        Variables, `.env`, commands of one text, overrides, `include` and `extends` are read as docker compose 5.5 reads them, but
-        for these:
+        Variables, `.env`, commands of one text, overrides, `include` and `extends` are read as docker compose 5.5 reads them, with
+        these exceptions:
 
         | in the file | docker compose | here |
         | --- | --- | --- |
@@ -45,8 +45,8 @@ enum ComposePage {
 
         ## mesh's own keys
 
-        `x-mesh` at a service takes the keys of [a workload's own file](CONFIGURATION.md). They stand in place of what the
-        others come to:
+        `x-mesh` at a service takes the keys of [a workload's own file](CONFIGURATION.md). They override the values that
+        mesh derives from the compose keys:
 
         ```yaml
         services:
@@ -76,13 +76,13 @@ enum ComposePage {
         | `events` | `create`, `start`, `die`, `destroy` and `health_status`, within about a second, from the moment of the request on. A change of labels counts as a new container, and restarts no program |
         | `logs` | with `follow`, `tail`, `since`, `until` and `timestamps`. |
         | `stats` | processor time and memory: each second for containers on this host, every 5 s for the others. No traffic or disk figures |
-        | `info`, `version`, `images`, `network ls` | the project's images, and one network. Every version of the API is taken |
+        | `info`, `version`, `images`, `network ls` | the project's images, and one network. Every version of the API is accepted |
         | every request that writes; `cp`, `export`, `top`, volumes | 403; 404. So Watchtower and Portainer's buttons can't work: use `update:` and `mesh apply` |
 
         Logs and stats of containers on other hosts need an operator's key on the service's host, as `mesh logs` does.
 
-        The socket lasts as long as its service runs, and takes 128 connections at once. Hosts of earlier releases have an empty folder
-        in its place, and their `mesh restart` drops a service's labels until the next `mesh apply`. It is tried with docker 28's client, Python's `docker` and Traefik 3.7.
+        The socket lasts as long as its service runs, and takes 128 connections at once. Hosts of earlier releases have an empty directory
+        in its place, and their `mesh restart` drops a service's labels until the next `mesh apply`. It is tested with docker 28's client, Python's `docker` and Traefik 3.7.
 
         ## Traefik
 
@@ -90,7 +90,7 @@ enum ComposePage {
         image's own ports are known only on hosts that have the image.
 
         A Traefik of another project doesn't see them. `mesh plan` then shows the Caddyfile that does the same by the services'
-        names, for the commonest of them: `Host`, `PathPrefix`, `stripprefix` and the port. It also prints the [`site:`](SITES.md)
+        names, for the most common labels: `Host`, `PathPrefix`, `stripprefix` and the port. It also prints the [`site:`](SITES.md)
         line by which mesh itself serves them, and `VIRTUAL_HOST`.
 
 
@@ -109,7 +109,7 @@ enum ComposePage {
         let lines = rows { $0 == .asWritten }
         let told = lines.filter { !$0.key.explanation.isEmpty }
         return
-            "## As written\n\nKeys of a service stand without `services.*.` before them.\n\n| key | |\n| --- | --- |\n"
+            "## As written\n\nKeys of a service are listed without the prefix `services.*.`.\n\n| key | |\n| --- | --- |\n"
             + told.map { "| \(short($0.path)) | \($0.key.explanation) |\n" }.joined()
             + "\nAlso "
             + lines.filter { $0.key.explanation.isEmpty }.map { short($0.path) }.joined(separator: ", ")
@@ -117,14 +117,14 @@ enum ComposePage {
     }
 
     private static var otherwise: String {
-        var text = "## Otherwise\n\n| key | how |\n| --- | --- |\n"
+        var text = "## With a difference\n\n| key | how |\n| --- | --- |\n"
         for line in rows({ if case .otherwise = $0 { true } else { false } }) {
             if case .otherwise(let how) = line.key.fate { text += "| \(short(line.path)) | \(how) |\n" }
         }
         return text
             + "| `docker.sock` and `podman.sock` in `volumes` | [mesh's Docker API](#the-docker-api) answers there. "
             + "The sockets of containerd and CRI-O are left out |\n"
-            + "| `/run/dbus`, `/run/systemd` and their like in `volumes` | left out: their sockets lead around the sidecar. "
+            + "| `/run/dbus`, `/run/systemd` and similar paths in `volumes` | left out: their sockets lead around the sidecar. "
             + "`x-mesh: {sockets: [PATH]}` lets the program have one |\n\n"
     }
 
@@ -151,11 +151,11 @@ enum ComposePage {
             + reasons.map { "| \($0.paths.joined(separator: ", ")) | \($0.what) | \($0.fix) |\n" }.joined()
                 + """
                 | `network_mode: host`, `pid: host`, `privileged: true` | a service has a network and processes of its own | name ports and capabilities |
-                | a bind of a missing file, or a missing device | docker would make a folder in its place | make it; `create_host_path: true` makes a folder of any name |
-                | another `runtime` than runc, a volume's `driver`, NFS in `driver_opts` | only the host can have them | mount it on the host, and name its folder |
+                | a bind of a missing file, or a missing device | docker would make a directory in its place | make it; `create_host_path: true` makes a directory of any name |
+                | another `runtime` than runc, a volume's `driver`, NFS in `driver_opts` | only the host can have them | mount it on the host, and name its directory |
                 | more than 256 ports in one entry, more than 257 services in one network, a file of more than 1 MiB | limits of mesh | name fewer, or split it |
 
-                A key that compose doesn't have is refused, too, with the nearest one that it has.
+                mesh also refuses a key that compose doesn't have, and suggests the nearest one.
 
                 """
     }

@@ -43,6 +43,6 @@ import Testing
     func guarded() throws {
         let plan = try plan(annotations: "nginx.ingress.kubernetes.io/auth-type: basic")
         #expect(plan.workloads.map(\.configuration.place.sites) == [[]])
-        #expect(plan.findings.contains { "\($0.fate)".contains("auth-type may keep strangers out") })
+        #expect(plan.findings.contains { "\($0.fate)".contains("auth-type may restrict access") })
     }
 }

@@ -7,28 +7,27 @@ enum ManifestPage {
     private static let beginning = """
         # Kubernetes manifests
 
-        `mesh apply` runs manifests as they are, on hosts without a cluster: each Pod's program behind a sidecar and an
-        identity of its own.
+        `mesh apply` runs manifests unchanged, on hosts without a cluster. Each Pod gets its own sidecar and identity.
 
         ```sh
-        mesh plan deployment.yaml      # what becomes of each line; nothing runs yet
-        mesh apply deployment.yaml     # several files or a folder belong together: mesh apply k8s/
+        mesh plan deployment.yaml      # shows how each line is handled; nothing runs yet
+        mesh apply deployment.yaml     # several files or a directory belong together: mesh apply k8s/
         mesh ps                        # and mesh logs shop/web
         mesh rm shop/web
         ```
 
-        A line that can't be done is refused, with what to do instead, and then nothing is changed. What is done otherwise is
-        said. Charts and kustomizations are rendered first: `helm template NAME CHART > all.yaml`, `kubectl kustomize FOLDER >
+        mesh refuses a line that it can't follow, suggests an alternative, and changes nothing. It lists all differences in
+        behaviour. Render charts and kustomizations first: `helm template NAME CHART > all.yaml`, `kubectl kustomize DIR >
         all.yaml`.
 
         | | |
         | --- | --- |
         | names | an object is the workload `NAMESPACE/NAME`, and `default` is the namespace of those that name none |
-        | Services | callers know one as `web`, `web.shop`, `web.shop.svc` and `web.shop.svc.cluster.local`, by `WEB_SERVICE_HOST` and `WEB_SERVICE_PORT`, and by questions for `_http._tcp.web` (SRV). It leads to every workload that it selects, and its `port` to their `targetPort`. Where two Services lead one TCP port of a workload to two, the later one gets a workload that passes connections on |
-        | who calls whom | everybody, as in a cluster, until a NetworkPolicy selects a workload. Only workloads of the files that are applied together know each other |
+        | Services | callers know one as `web`, `web.shop`, `web.shop.svc` and `web.shop.svc.cluster.local`, by `WEB_SERVICE_HOST` and `WEB_SERVICE_PORT`, and by DNS queries for `_http._tcp.web` (SRV). It leads to every workload that it selects, and its `port` to their `targetPort`. Where two Services lead one TCP port of a workload to two, the later one gets a workload that passes connections on |
+        | access | all workloads can call each other, as in a cluster, until a NetworkPolicy selects a workload. Only workloads of the files that are applied together know each other |
         | outside | `public` and `lan`, unless a NetworkPolicy says otherwise |
-        | images | fetched where they are missing; at each `mesh apply` for `imagePullPolicy: Always`, and for the tag `latest` unless the image was imported |
-        | a ConfigMap or Secret | variables, and files that `mesh apply` writes; up to 1 MiB of them comes along to other hosts. Those that are made by hand have to be a file, too: `kubectl create secret generic keys --from-literal=a=b --dry-run=client -o yaml` |
+        | images | pulled if they are missing; at each `mesh apply` for `imagePullPolicy: Always`, and for the tag `latest` unless the image was imported |
+        | a ConfigMap or Secret | variables, and files that `mesh apply` writes; up to 1 MiB of them is sent to other hosts. Objects that you create by hand need a file, too: `kubectl create secret generic keys --from-literal=a=b --dry-run=client -o yaml` |
         | a Pod | a workload. Several containers are its `programs`, with one network, one name and one sidecar: `mesh ps` lists them below it, `mesh logs shop/web --program NAME` prints one's output, `mesh exec -c NAME shop/web sh` runs beside it. The end of a Job's containers is the workload's |
 
 
@@ -53,7 +52,7 @@ enum ManifestPage {
             | \(ManifestKind.watching.joined(separator: ", ")) | otherwise: `mesh metrics` has the figures of flows |
             | all others | refused |
 
-            Earlier versions whose fields are the same are read, too: \(earlier).
+            Earlier API versions whose fields are the same are read, too: \(earlier).
 
 
             """
@@ -70,9 +69,9 @@ enum ManifestPage {
         .configMap: "variables and files", .secret: "variables and files",
         .persistentVolumeClaim: "a volume that mesh keeps",
         .namespace: "its labels, for policies",
-        .networkPolicy: "`accepts`, `calls` and `egress` of whom it selects",
+        .networkPolicy: "`accepts`, `calls` and `egress` of the selected workloads",
         .podDisruptionBudget: "how many instances `mesh hosts drain` and changes leave ready",
-        .horizontalPodAutoscaler: "as many instances as their work takes",
+        .horizontalPodAutoscaler: "the number of instances follows the load",
     ]
 
     private static var earlier: String {
@@ -120,7 +119,7 @@ enum ManifestPage {
     private static func section(_ title: String, _ rows: [(paths: [String], text: String)]) -> String {
         "## \(title)\n\n"
             + (title == "As written"
-                ? "Fields of a Pod and of its container stand without what is before them. Those that stand nowhere here are done as written, too.\n\n"
+                ? "Fields of a Pod and of its container are listed without their prefix. Fields that this page doesn't list work as written, too.\n\n"
                 : "")
             + "| field | |\n| --- | --- |\n"
             + rows.map { "| \($0.paths.map { "`\($0)`" }.joined(separator: ", ")) | \($0.text) |\n" }.joined()
@@ -145,7 +144,7 @@ enum ManifestPage {
     }
 
     private static var others: String {
-        section("Otherwise", rows { if case .otherwise(let how) = $0.fate { how } else { nil } })
+        section("With a difference", rows { if case .otherwise(let how) = $0.fate { how } else { nil } })
             + section(
                 "Without effect", rows { if case .withoutEffect(let why) = $0.fate { why.text } else { nil } }
             )

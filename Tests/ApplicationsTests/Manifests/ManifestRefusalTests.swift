@@ -25,7 +25,7 @@ import Testing
             (pod("comand: [a]"), 9, "no manifest has the field comand here", "did you mean command?"),
             (
                 "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: a}\nspec:\n  containers: [{image: a}]\n  template: {spec: {containers: [{name: a, image: a}]}}",
-                5, "no manifest has the field containers here", "it stands in spec.template.spec"
+                5, "no manifest has the field containers here", "it belongs in spec.template.spec"
             ),
             (
                 pod("envFrom: [{configMapRef: {name: settings}}]"), 9,
@@ -59,7 +59,7 @@ import Testing
                 "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: a}\nspec:\n  selector: {matchLabels: {app: a}}\n  template: {metadata: {labels: {app: b}}, spec: {containers: [{name: a, image: a}]}}",
                 5, "aren't those that the selector wants: app=a", "template.metadata.labels"
             ),
-            (pod("imagePullPolicy: \"{{ .Values.policy }}\""), 9, "a template stands here", "helm template"),
+            (pod("imagePullPolicy: \"{{ .Values.policy }}\""), 9, "this is a template", "helm template"),
             (
                 "apiVersion: v1\nkind: Deployment\nmetadata: {name: a}", 2, "Deployment has no version v1",
                 "write apiVersion: apps/v1"
@@ -70,7 +70,7 @@ import Testing
             ),
             (
                 "apiVersion: cert-manager.io/v1\nkind: Certificate\nmetadata: {name: a}", 2,
-                "a custom resource of cert-manager.io", "what its operator would make of it"
+                "a custom resource of cert-manager.io", "the objects that its operator would make"
             ),
             (
                 "apiVersion: batch/v1\nkind: CronJob\nmetadata: {name: a}\nspec:\n  schedule: \"0 24 * * *\"",
@@ -81,9 +81,9 @@ import Testing
                 "has no times", "schedule:"
             ),
             ("apiVersion: v1\nkind: Pod\nspec: {}", 1, "the object has no name", "add metadata: {name: …}"),
-            ("services: {}", 1, "the document has no kind", "add kind:"),
+            ("services: {}", 1, "the document has no kind", "add its kind"),
             (
-                pod("") + "\n---\n" + pod(""), 12, "Pod/web stands in /srv/app.yaml, line 2, too",
+                pod("") + "\n---\n" + pod(""), 12, "Pod/web is also in /srv/app.yaml, line 2",
                 "keep one of them"
             ),
             (

@@ -133,7 +133,7 @@ extension LaunchTests {
             chown(inside, caller.userID, gid_t.max)
             let refused = try bench.run(["--", "ls"], from: inside)
             #expect(refused.end == .exited(125))
-            #expect(refused.errors.contains("the working folder \(inside) is hidden"))
+            #expect(refused.errors.contains("the working directory \(inside) is hidden"))
             try bench.write("secret", to: "state/key")
             let empty = try bench.run(["--", "ls"], from: bench.path("state"))
             #expect(empty.end == .exited(0) && empty.output.isEmpty)

@@ -72,6 +72,6 @@ import Testing
         chmod(mesh.folder, 0o777)
         #expect(PlaceChecks.folder("runtime folder", mesh.folder).fix == "chmod 0700 \(mesh.folder)")
         let file = try mesh.write("", to: "file")
-        #expect(PlaceChecks.folder("runtime folder", file).text == "\(file) is no folder")
+        #expect(PlaceChecks.folder("runtime folder", file).text == "\(file) is no directory")
     }
 }

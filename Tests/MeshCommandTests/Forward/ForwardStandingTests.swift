@@ -26,7 +26,7 @@ import Testing
             ),
             (
                 #"{"session":{},"verdicts":[{"port":5432,"protocol":"tcp","verdict":"down","rule":"x"}]}"#,
-                "nothing listens on port 5432 of db; see what db itself says"
+                "nothing listens on port 5432 of db; see the output of db"
             ),
             (#"{"session":null,"announced_at":[]}"#, "db isn't running; "),
             (

@@ -141,14 +141,14 @@ import Testing
             ),
             (
                 "mesh-policy: 1\nrevoke:\n  - {identity: a/*}\n",
-                "p.yaml:3: \"a/*\" is a pattern, and a revocation is for ever"
+                "p.yaml:3: \"a/*\" is a pattern, and a revocation is permanent"
             ),
             (
                 "mesh-policy: 1\nrevoke:\n  - {identity: a/b, serial: 1}\n",
                 "p.yaml:3: an entry of revoke names several things"
             ),
             ("mesh-policy: 1\nfreshness: {keys: [abc]}\n", "p.yaml:2: keys holds \"abc\", which isn't a key"),
-            ("mesh-policy: 1\nmode: audit\nmode: audit\n", "stands more than once"),
+            ("mesh-policy: 1\nmode: audit\nmode: audit\n", "appears more than once"),
         ])
     func complains(_ text: String, _ said: String) {
         let failure = #expect(throws: ConfigurationFailure.self) { try compile(text) }

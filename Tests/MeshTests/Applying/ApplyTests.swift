@@ -66,7 +66,7 @@ struct ApplyTests {
             let second = try await process("web", mesh)
             _ = try config(mesh, "web", "command: [sleep, \"1000\"]")
             let anew = try await mesh.host("mesh", "apply", file)
-            #expect(anew.output == "default/web: was started anew, and runs\n", "\(anew)")
+            #expect(anew.output == "default/web: was restarted, and runs\n", "\(anew)")
             #expect(try await process("web", mesh) != second)
 
             #expect(try await mesh.host("mesh", "stop", "web").isSuccess)
@@ -219,7 +219,7 @@ struct ApplyTests {
             let listed = try await mesh.host("mesh", "ps")
             #expect(
                 listed.output.contains(
-                    "default/never waits for default/nobody to be started, which isn't kept here"),
+                    "default/never waits for default/nobody to be started, which isn't managed here"),
                 "\(listed)")
             #expect(try await mesh.host("mesh", "rm", "never", "web", "migrate", "db").isSuccess)
         }

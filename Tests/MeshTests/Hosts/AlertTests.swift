@@ -195,7 +195,8 @@ struct AlertTests {
             #expect(inbox.alerts("failed").count { $0["state"].text == "firing" } == 1)
             #expect(try await left.type("history", "last").contains("ended with exit code 4: fare42well"))
             let sealed = try await c.mesh("history", "last")
-            #expect(!sealed.output.contains("fare42well") && sealed.error.contains("are sealed"), "\(sealed)")
+            #expect(
+                !sealed.output.contains("fare42well") && sealed.error.contains("is encrypted"), "\(sealed)")
             let search =
                 "grep -rl s3cret \(c.mesh.state) \(c.mesh.runtime); grep -rl fare42well \(c.mesh.state)/history"
             #expect(try await c.mesh.host("sh", "-c", search).output == "")

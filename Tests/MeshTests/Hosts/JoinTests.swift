@@ -47,7 +47,7 @@ struct JoinTests {
                 #expect(joined.isSuccess, "\(joined)")
             }
             let refused = try await hosts[3].mesh("join", code)
-            #expect(refused.error.contains("this code has been used, by the host b, c"), "\(refused)")
+            #expect(refused.error.contains("this token has been used, by the host b, c"), "\(refused)")
             try await web(hosts[1])
             #expect(try await call("web", from: hosts[2]).line == "from b")
         }
@@ -64,7 +64,7 @@ struct JoinTests {
             }
             let code = try await a.invite()
             let wrong = String(code.dropLast()) + (code.hasSuffix("0") ? "8" : "0")
-            #expect(try await refusal(b, wrong).contains("the code is mistyped in its group 12"))
+            #expect(try await refusal(b, wrong).contains("the token is mistyped in its group 12"))
             #expect(try await refusal(b, String(code.prefix(30))).contains("letters are missing"))
             #expect(try await refusal(a, code).contains("this host is in local-"))
 
@@ -76,22 +76,23 @@ struct JoinTests {
             ).outcome()
             #expect(joined.isSuccess && joined.output.contains("it may run nothing"), "\(joined)")
 
-            #expect(try await refusal(c, code).contains("this code has been used, by the host"))
+            #expect(try await refusal(c, code).contains("this token has been used, by the host"))
             let late = try await a.invite("--ttl", "1s")
             try await Task.sleep(for: .milliseconds(1100))
-            #expect(try await refusal(c, late).contains("this code's time is over"))
+            #expect(try await refusal(c, late).contains("this token has expired"))
             let takenBack = try await a.invite()
             let cancelled = try await a.mesh("invite", "--cancel")
             #expect(cancelled.isSuccess, "\(cancelled)")
-            #expect(try await refusal(c, takenBack).contains("this code's time is over"))
+            #expect(try await refusal(c, takenBack).contains("this token has expired"))
             try await a.succeed(["mesh", "node", "stop"])
             #expect(try await refusal(c, code).contains("nothing listens at 10.79.0.1:7400"))
             _ = try await a.invite()
             // Its secret went from the disk with its last guest.
-            #expect(try await refusal(c, code).contains("doesn't know this code"))
+            #expect(try await refusal(c, code).contains("doesn't know this token"))
             // One that is in a domain with others stays there, unless it is told to leave.
             let own = try await c.invite()
-            #expect(try await refusal(b, own).contains("with other hosts, and the code is of another domain"))
+            #expect(
+                try await refusal(b, own).contains("with other hosts, and the token is of another domain"))
             let left = try await b.mesh("join", "--leave", own)
             #expect(left.isSuccess && left.output.contains("identities here were spiffe://local-"), "\(left)")
         }
@@ -123,12 +124,12 @@ struct JoinTests {
             let second = try await join(hosts[2], code)
             #expect(second.isSuccess, "\(second)")
             let third = try await join(hosts[3], code)
-            #expect(third.error.contains("this code has been used, by the host b, c"), "\(third)")
+            #expect(third.error.contains("this token has been used, by the host b, c"), "\(third)")
             #expect(stat(secrets, &status) != 0)
             try await a.succeed(["mesh", "node", "stop"])
             #expect(try await a.launch("third", [], ["true"]).outcome().isSuccess)
             let last = try await join(hosts[3], code)
-            #expect(last.error.contains("doesn't know this code"), "\(last)")
+            #expect(last.error.contains("doesn't know this token"), "\(last)")
         }
     }
 

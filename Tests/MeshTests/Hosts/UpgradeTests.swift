@@ -62,7 +62,7 @@ struct UpgradeTests {
             #expect(wrong.ending == .exited(1) && wrong.error.contains("holds no release"), "\(wrong)")
 
             let done = try await upgrade(mesh, [next] + Self.patient)
-            #expect(done.isSuccess && done.output.contains("mesh-node has started anew"), "\(done)")
+            #expect(done.isSuccess && done.output.contains("mesh-node has restarted"), "\(done)")
             let after = try await web.status()
             #expect(after["workload_pid"].number == before["workload_pid"].number)
             #expect(after["instance"].text == before["instance"].text && after["incarnation"].number == 2)

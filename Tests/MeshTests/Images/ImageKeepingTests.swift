@@ -43,7 +43,7 @@ struct ImageKeepingTests {
             let third = try await maker.make("three", more: "echo 3 >etc/two", config: ["config.volume=/own"])
             #expect(try await mesh.host("mesh", "image", "import", third, "two").isSuccess)
             let other = try await mesh.host("mesh", "apply", file)
-            #expect(other.output == "default/web: was started anew, and runs\n", "\(other)")
+            #expect(other.output == "default/web: was restarted, and runs\n", "\(other)")
             #expect(try await runs(mesh) == [1, 4])
             #expect(try await mesh.host("mesh", "rm", "web").isSuccess)
             try await eventually("the changes to be gone") {

@@ -241,7 +241,7 @@ struct ImageTests {
             // A folder that isn't there is made, as docker does.
             let made = try await mesh.run(
                 options: ["--image", "small", "--volume", "./new/deep:/x"], command: ["touch", "/x/file"])
-            #expect(made.isSuccess && made.error.contains("is a new folder now"), "\(made)")
+            #expect(made.isSuccess && made.error.contains("is a new directory now"), "\(made)")
             #expect(access(mesh.work + "/new/deep/file", F_OK) == 0)
             try checkChangesAreGone(mesh)
         }

@@ -93,7 +93,8 @@ struct RegistryTests {
             let broken = try await mesh.host("mesh", "image", "pull", "\(registry)/small:1")
             #expect(broken.ending == .exited(1) && !broken.error.isEmpty, "\(broken)")
             let launched = try await mesh.host("mesh-launch", "--image", "\(registry)/small:1", "--", "id")
-            #expect(launched.ending == .exited(125) && launched.error.contains("can't be had"), "\(launched)")
+            #expect(
+                launched.ending == .exited(125) && launched.error.contains("can't be pulled"), "\(launched)")
             for folder in ["coming", "names", "trees"] {
                 let left = try FileManager.default.contentsOfDirectory(
                     atPath: "\(mesh.state)/images/\(folder)")

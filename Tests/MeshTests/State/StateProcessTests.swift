@@ -137,7 +137,7 @@ struct StateProcessTests {
             kill(pid_t(try await process("state_pid", of: replica.running)), SIGKILL)
             try await eventually("the reason") {
                 let status = try await mesh.host("mesh", "status")
-                return !status.isSuccess && status.output.contains("the state can't be kept: log-")
+                return !status.isSuccess && status.output.contains("the state can't be saved: log-")
             }
             for file in files { chmod(file, 0o600) }
             try await replica.comes("get key", to: "kept")

@@ -6,12 +6,12 @@ enum ConfigurationPage {
     static var text: String {
         var lines = introduction + [""]
         lines += [
-            "| key | for example | without it | flag | a new value | |",
+            "| key | example | default | flag | a change needs | |",
             "| --- | --- | --- | --- | --- | --- |",
         ]
         lines += ConfigurationKey.all.map(row)
         lines += [""] + values + [""]
-        lines += ["| key | for example | |", "| --- | --- | --- |"]
+        lines += ["| key | example | |", "| --- | --- | --- |"]
         lines += NodeConfigurationKey.all.map {
             "| `\($0.name)` | `[\"\($0.example)\"]` | \($0.explanation) |"
         }
@@ -22,7 +22,7 @@ enum ConfigurationPage {
         let change =
             switch key.change {
             case .live: "`mesh reload`"
-            case .fixed: "a new start"
+            case .fixed: "a restart"
             case .atNextStart: "the next start"
             case .ofKeeping: "`mesh apply`"
             }
@@ -58,8 +58,8 @@ enum ConfigurationPage {
     private static let introduction = """
         # Configuration
 
-        A workload is described by a YAML file, by flags of `mesh-launch`, or by both: a flag with a single value stands
-        before the file's, and a list extends it.
+        A workload is described by a YAML file, by flags of `mesh-launch`, or by both: a flag with a single value overrides
+        the file, and a list extends the file's list.
 
         ```yaml
         mesh: 1
@@ -71,33 +71,32 @@ enum ConfigurationPage {
         egress:  [api.example.com:443]
         ```
 
-        `mesh config check FILE` says what is wrong with a file, with the line and what to write instead.
-        `mesh-launch --config FILE --print-config` prints every key with the value that holds. This page is written from the
+        `mesh config check FILE` reports each error with its line and a fix.
+        `mesh-launch --config FILE --print-config` prints every key with its effective value. This page is generated from the
         tables of keys (Sources/SidecarProtocol/Configuration), and a test compares it.
 
         ## A workload's file
         """.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
 
     private static let values = """
-        Environment variables and the working folder are the launcher's: the program has those that `mesh-launch` was started
+        Environment variables and the working directory are the launcher's: the program has those that `mesh-launch` was started
         with.
 
         ## Values
 
         - A **port** is `8080`, `"8080"` or, in `serves`, `8080/udp`. Ranges are for `egress`, mappings (`443:8443`) for `serves` and
-          `publish`: what others dial stands first.
+          `publish`: the port that others dial comes first.
         - A **workload's name** is `db`, `shop/db` or, as `mesh status` prints it, `spiffe://DOMAIN/ns/shop/w/db`.
           A `_` in it counts as `-`: `my_db` is `my-db`.
         - A **host** in `egress` is `api.example.com:443`, or a URL that says no more: `https://api.example.com`.
           [OUTSIDE.md](OUTSIDE.md) lists the other forms.
-        - **Variables** such as `$HOME` aren't replaced, nor is `~`. Where a command holds one, `mesh config check` says so in a
-          note.
-        - Words such as `eventual` may stand in any letter case. A list of one entry needs no brackets.
+        - **Variables** such as `$HOME` aren't replaced, nor is `~`. `mesh config check` warns if a command contains one.
+        - Words such as `eventual` are case-insensitive. A list of one entry needs no brackets.
         - The file is UTF-8, or UTF-16 as Windows saves it. Anchors, aliases and tags of YAML are refused.
 
         ## A node's file
 
-        `node.yaml`, in the folder of mesh's configuration, joins this host to others. `mesh-node` reads it as it starts, and
+        `node.yaml`, in mesh's config directory, joins this host to others. `mesh-node` reads it as it starts, and
         again at `mesh node reload`.
         """.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
 }

@@ -99,7 +99,7 @@ struct CertificateOrder {
 
     /// By the problem type that the authority has sent (RFC 8555, 6.7).
     func complaint(_ said: String) -> Complaint {
-        var line = String(said.split(separator: "\n").last ?? "lego ended without a word")
+        var line = String(said.split(separator: "\n").last ?? "lego ended without a message")
         // Its time.
         line = String(line.drop { $0.isNumber || "/: ".contains($0) })
         for secret in site.variables.values where secret.count >= 8 { line.replace(secret, with: "…") }

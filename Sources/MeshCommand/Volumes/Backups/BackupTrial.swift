@@ -112,7 +112,7 @@ struct BackupTrial {
         throw Complaint(
             "\(wish.workload) doesn't start from its backup: \(child.status == nil ? failure : child.lastWords)",
             fix:
-                "older backups stay for now; if it can't start without its network or the host's folders, write trial: files"
+                "older backups stay for now; if it can't start without its network or the host's directories, write trial: files"
         )
     }
 

@@ -16,7 +16,7 @@ struct VolumeMove: Verb {
         commandName: "move", abstract: "Move a volume to another host, with its service.",
         discussion: """
             The service runs while its data is copied, and stops for the last changes. Its other volumes go with it, and so \
-            do services that share them. Exit codes: 0 it runs there; 1 not so.
+            do services that share them. Exit codes: 0 it runs there; 1 failed.
             """)
 
     @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it.") var volume: String
@@ -189,7 +189,7 @@ struct VolumeCopy: Verb {
         discussion: """
             For a service with copies: in its file, whose copies are otherwise renewed each minute.
 
-            Exit codes: 0 all copies are new; 1 not so.
+            Exit codes: 0 all copies are new; 1 failed.
             """)
 
     @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it.") var volume: String

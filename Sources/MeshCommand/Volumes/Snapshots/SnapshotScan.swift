@@ -238,7 +238,7 @@ final class SnapshotScan {
     static func names(in folder: Int32) throws -> [[UInt8]] {
         guard let stream = fdopendir(dup(folder)) else {
             throw Complaint(
-                "a folder of the volume can't be read: \(errorText(errno))", fix: "check its disk")
+                "a directory of the volume can't be read: \(errorText(errno))", fix: "check its disk")
         }
         defer { closedir(stream) }
         var names: [[UInt8]] = []
@@ -253,7 +253,7 @@ final class SnapshotScan {
         }
         guard errno == 0 || errno == ENOENT else {
             throw Complaint(
-                "a folder of the volume can't be read: \(errorText(errno))", fix: "check its disk")
+                "a directory of the volume can't be read: \(errorText(errno))", fix: "check its disk")
         }
         return names
     }

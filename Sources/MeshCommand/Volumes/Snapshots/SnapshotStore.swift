@@ -48,7 +48,7 @@ final class SnapshotStore {
     static func index(_ path: String) throws -> SnapshotIndex {
         let bytes = try FileContent.read(path, atMost: SnapshotIndex.bytesMaximum)
         guard let index = try? SnapshotIndex(canonical: bytes) else {
-            throw Complaint("\(path) is damaged", fix: "remove its folder")
+            throw Complaint("\(path) is damaged", fix: "remove its directory")
         }
         return index
     }

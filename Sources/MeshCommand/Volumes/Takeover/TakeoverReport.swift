@@ -69,7 +69,7 @@ struct TakeoverReport {
             return ("no takeover: it needs three hosts", "add them by mesh invite")
         }
         return (
-            "no takeover: neither of two hosts can tell a dead partner from a cut, so after a loss it waits for mesh hosts drain"
+            "no takeover: neither of two hosts can tell a dead partner from a network partition, so after a loss it waits for mesh hosts drain"
                 + " HOST --off", witnessAdvice
         )
     }

@@ -31,7 +31,7 @@ extension JoinError: CustomStringConvertible {
                 + "gone to CRDT.FORGET"
         case .impostor(let replica):
             "it has the name of this replica, \(replica), or changes of it that are unknown here: where there is a copy "
-                + "of this folder, remove the file `replica` from one of the two, which then gets a name of its own; "
+                + "of this directory, remove the file `replica` from one of the two, which then gets a name of its own; "
                 + "else start this workload again, which begins a new epoch"
         case .sealed(let replica):
             "replica \(replica) was given up, and what comes now isn't what the others agreed on: start it again, "

@@ -67,7 +67,7 @@ package struct RaftStorage: Sendable {
         do {
             _ = try log.append(record.encoded(), type: record.type, isReserved: true)
         } catch {
-            effects.append(.crash("a record can't be kept: \(error)"))
+            effects.append(.crash("a record can't be saved: \(error)"))
         }
     }
 

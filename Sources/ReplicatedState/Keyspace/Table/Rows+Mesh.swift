@@ -5,7 +5,7 @@ extension CommandTable {
         Command(
             "crdt.forget", 2, .mesh, "mesh", [.admin, .noscript], acl: "admin slow dangerous",
             modes: .eventual,
-            "Say that a replica won't come back, whose folder is gone; it is refused if it does",
+            "Say that a replica won't come back, whose directory is gone; it is refused if it does",
             .server { s throws(CommandError) in try s.forgetReplica() }),
         Command(
             "crdt.info", 1, .mesh, "mesh", [.admin, .noscript], acl: "admin slow dangerous",

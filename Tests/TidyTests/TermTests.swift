@@ -1,0 +1,92 @@
+import Foundation
+import Testing
+
+/// Pages, help and messages use the terms of the table in CONTRIBUTING.md, and none that the table has retired.
+@Suite("Terms")
+struct TermTests {
+    private struct Retired {
+        let words: [String]
+        let term: String
+    }
+
+    /// The table's last column, by first word. Words in parentheses also have an ordinary meaning, and aren't searched for.
+    private static let retired: [String: [Retired]] = {
+        let sections = (SourceTree.text(of: "CONTRIBUTING.md") ?? "").components(separatedBy: "\n## Terms\n")
+        let rows = sections.dropFirst().joined().split(separator: "\n").filter { $0.hasPrefix("| **") }
+        let all = rows.flatMap { row -> [Retired] in
+            let cells = row.components(separatedBy: "|")
+            return cells[3].prefix { $0 != "(" }.components(separatedBy: ",").map {
+                Retired(words: words(of: $0), term: words(of: cells[1]).joined(separator: " "))
+            }
+        }
+        return Dictionary(grouping: all.filter { !$0.words.isEmpty }) { $0.words[0] }
+    }()
+
+    /// The words in lower case, without `code` and --flags: released names keep their spelling.
+    private static func words(of text: String) -> [String] {
+        var words: [String] = []
+        var word: [UInt8] = []
+        var isCode = false
+        for byte in Array(text.utf8) + [32] {
+            let letter = byte | 32
+            if (97...122).contains(letter) || byte == UInt8(ascii: "-") {
+                word.append(letter)
+                continue
+            }
+            if !isCode, !word.isEmpty { words.append(String(decoding: word, as: UTF8.self)) }
+            word.removeAll(keepingCapacity: true)
+            if byte == UInt8(ascii: "`") { isCode.toggle() }
+        }
+        return words
+    }
+
+    private static func findings(in text: String) -> [String] {
+        let words = words(of: text)
+        return words.indices.flatMap { index -> [String] in
+            (retired[words[index]] ?? []).filter { words[index...].starts(with: $0.words) }
+                .map { "\"\($0.words.joined(separator: " "))\": write \"\($0.term)\"" }
+        }
+    }
+
+    @Test("a retired term is found in prose, and not in code, flags or other words")
+    func finds() {
+        #expect(Self.retired.count > 15)
+        #expect(Self.findings(in: "The Folder is gone for\ngood.").count == 2)
+        #expect(Self.findings(in: "`folder: jobs`, --patience and stylesheet are good for you").isEmpty)
+        #expect(SwiftCode(#"f("a \(g("b")) c") // "d""#).literals == ["b", "a \t c"])
+    }
+
+    @Test("pages use no retired term")
+    func pages() {
+        // The change log quotes earlier releases.
+        let exceptions = ["CHANGELOG.md"]
+        let waiting = [
+            "STATE", "internals/REPLICAS", "WIRE", "SECRETS", "UPGRADING", "COMMANDS", "CONFINEMENT",
+        ]
+        for file in SourceTree.files where file.path.hasSuffix(".md") && !exceptions.contains(file.path) {
+            guard file.parts.count == 1 || file.parts[0] == "docs" else { continue }
+            if waiting.contains(where: { file.path == "docs/\($0).md" }) { continue }
+            // Without blocks of code, the names of tests, and the table itself.
+            let text = file.text.components(separatedBy: "\n## Terms\n")[0].components(separatedBy: "```")
+            let prose = text.enumerated().filter { $0.offset % 2 == 0 }.map(\.element).joined()
+                .components(separatedBy: "\n").filter { !$0.contains("Tests.swift`: \"") }
+            for finding in Self.findings(in: prose.joined(separator: "\n")) {
+                Issue.record("\(file.path): \(finding)")
+            }
+        }
+    }
+
+    @Test("help and messages use no retired term")
+    func messages() {
+        // `mesh check --json` has released these as names of checks.
+        let exceptions = ["runtime folder", "state folder"]
+        for file in SourceTree.sources {
+            // A single word is a key or a name, and `mesh/1 …` is a label from which keys are derived.
+            for text in file.code.literals where text.utf8.contains(32) && !text.hasPrefix("mesh/1 ") {
+                for finding in Self.findings(in: text) where !exceptions.contains(text) {
+                    Issue.record("\(file.path): \(finding), in: \(text.prefix(80))")
+                }
+            }
+        }
+    }
+}
