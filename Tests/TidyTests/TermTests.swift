@@ -60,12 +60,8 @@ struct TermTests {
     func pages() {
         // The change log quotes earlier releases.
         let exceptions = ["CHANGELOG.md"]
-        let waiting = [
-            "STATE", "internals/REPLICAS", "WIRE", "SECRETS", "UPGRADING", "COMMANDS", "CONFINEMENT",
-        ]
         for file in SourceTree.files where file.path.hasSuffix(".md") && !exceptions.contains(file.path) {
             guard file.parts.count == 1 || file.parts[0] == "docs" else { continue }
-            if waiting.contains(where: { file.path == "docs/\($0).md" }) { continue }
             // Without blocks of code, the names of tests, and the table itself.
             let text = file.text.components(separatedBy: "\n## Terms\n")[0].components(separatedBy: "```")
             let prose = text.enumerated().filter { $0.offset % 2 == 0 }.map(\.element).joined()

@@ -1,32 +1,31 @@
 /// What docs/COMMANDS.md says of commands that hadn't seen each other; `ReplicaMeetingTests` holds it.
 enum ReplicaNotes {
     static let text = """
-        Commands of replicas that haven't heard of each other, a moment apart or for as long as a link is down:
+        Concurrent commands, a moment apart or during a partition, merge by these rules:
 
-        - What is written to a key with a time to live ends with it, also what another replica writes in that moment: a limiter
-          of `INCR` and `EXPIRE` leaves no counter without an end. What is written once the time has come is a new key.
-        - Of several times to live the longest wins, and `PERSIST` is longer than any. Whoever prolongs a key's life, wherever,
-          keeps the whole key, though the others have deleted it meanwhile, since its time had come for them. After `DEL` it
-          stays deleted, but for what was written beside that, which keeps the time that the key had.
-        - `SET` says how long the key is to live, and without `EX` for good: the later `SET` wins with its value and its time.
-          `APPEND` and others that change a part of a string say nothing of it.
-        - The replica that set the time deletes the key, and says so to the others, which hide it from that time on; without
-          it they delete it themselves a minute later.
-        - `SADD` and `ZADD` of a member that is there count as adding it: it stays beside another's `SREM` or `ZREM`.
-        - `INCR`, `HINCRBY` and `ZINCRBY` add up. `INCRBYFLOAT` and `HINCRBYFLOAT` write the whole value, of which the later
-          stays: count in whole parts (cents), or in a sorted set. A sum beyond 64 bits shows the nearest that fits, and counts
-          on from what it really is; what `INCR` answers there goes by the number that was shown.
-        - Of two types of one key the later stays.
-        - Two entries that `XADD` gave the same id both stay, the later with it, the other with the next that is free. A stream's
-          last id is the highest that was given, whatever has been deleted.
+        - Writes to a key with a time to live expire with it, even concurrent writes of another replica. So a limiter of `INCR` and
+          `EXPIRE` never leaves a counter without expiry. A write after the expiry creates a new key.
+        - Of several times to live the longest wins, and `PERSIST` is longer than any. Extending a key's life at any replica keeps
+          the whole key, even if the others have expired it meanwhile. After `DEL` it stays deleted, except for concurrent writes,
+          which keep the key's former expiry.
+        - `SET` also sets the key's time to live, to none without `EX`: the later `SET` wins with its value and its expiry.
+          `APPEND` and other commands that change a part of a string leave the expiry alone.
+        - The replica that set the expiry deletes the key, and notifies the others. They hide the key from that time on, and delete
+          it themselves a minute later if that replica is away.
+        - `SADD` and `ZADD` of an existing member count as adding it: it survives a concurrent `SREM` or `ZREM`.
+        - `INCR`, `HINCRBY` and `ZINCRBY` add up. `INCRBYFLOAT` and `HINCRBYFLOAT` write the whole value, and the later one wins:
+          count in integers (cents), or in a sorted set. A sum beyond 64 bits shows as the nearest number that fits, and continues
+          from its true value; the reply of `INCR` is then based on the number shown.
+        - If a key gets two types, the later one wins.
+        - If `XADD` gave two entries the same id, the later keeps it, and the other gets the next free one. A stream's last id is
+          the highest ever given, even if that entry was deleted.
         - `BLPOP`, `LPOP` and other conditional commands are atomic on their own replica: two that pop at once may get the same
           element. Consume a queue at one replica.
 
-        Each of these is said by the replica whose command would else come off badly, once it hears of the other, in changes
-        that earlier versions understand too. So a group of both stays equal; what clients of an earlier one write is without
-        these rules.
+        The replica whose command would otherwise lose enforces these rules when it learns of the other command, by changes that
+        earlier releases understand too. So a mixed group stays equal, but the rules don't cover writes at an earlier release.
 
-        And of single commands:
+        Single commands:
         """
 
     /// `ReplicaConsumerTests` holds it.
@@ -36,7 +35,7 @@ enum ReplicaNotes {
 
         | at two replicas that haven't heard of each other | afterwards |
         | --- | --- |
-        | both deliver an entry | two consumers have it, and it is pending at the later one. Without a cut this happens too, when both read at the same moment |
+        | both deliver an entry | two consumers have it, and it is pending at the later one. Without a partition this happens too, when both read at the same moment |
         | one adds an entry with a lower id than the other has delivered | `>` delivers it, out of the order of the ids. A plain `XREAD` misses it |
         | one acknowledges, the other delivers or claims | it stays acknowledged |
         | both create the group, or set its id | the lower id counts |
