@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "channel.h"
+#include "lua_functions.h"
 #include "lua_libraries.h"
 #include "lua_msgpack.h"
 #include "lua_protection.h"
@@ -34,6 +35,8 @@ static struct {
     int chunk;
     struct buffer source;
     char sha[41];
+    /// What errors call the script that runs: its hash, or the function's name; empty while a library is loaded.
+    char name[128];
 } host;
 
 enum { HOOK_STEP = 10000 };
@@ -96,6 +99,7 @@ static void build_environment(lua_State *lua) {
     lua_rawgeti(lua, LUA_REGISTRYINDEX, host.globals);
     lua_pushvalue(lua, -2);
     lua_setfield(lua, -2, "_G");
+    functions_open(lua);
     lua_settop(lua, 0);
 }
 
@@ -127,6 +131,7 @@ static void count_instructions(lua_State *lua, lua_Debug *unused) {
     }
     host.left = 0;
     lua_sethook(lua, count_instructions, LUA_MASKCOUNT, 1);
+    if (host.name[0] == 0) luaL_error(lua, "FUNCTION LOAD timeout");
     luaL_error(lua, "the script has run for more than %f instructions and was ended", (double)host.limit);
 }
 
@@ -134,6 +139,7 @@ static void count_instructions(lua_State *lua, lua_Debug *unused) {
 
 static void send_error(lua_State *lua) {
     struct buffer out = {0};
+    if (host.name[0] == 0) buffer_append_text(&out, "ERR Error registering functions: ");
     const char *text = NULL, *place = NULL;
     size_t size = 0;
     if (lua_type(lua, -1) == LUA_TTABLE) {
@@ -148,13 +154,13 @@ static void send_error(lua_State *lua) {
     }
     if (text == NULL) text = "ERR unknown error", size = strlen(text);
     buffer_append(&out, text, size);
-    if (place != NULL) buffer_append_text(&out, " script: %s, on %s.", host.sha, place);
+    if (place != NULL && host.name[0] != 0) buffer_append_text(&out, " script: %s, on %s.", host.name, place);
     channel_send(redis_library.channel, 'X', &out);
     free(out.bytes);
 }
 
 /// Leaves the compiled script on the stack, or the error.
-static int compile(lua_State *lua, const char *source, size_t size) {
+static int compile(lua_State *lua, const char *source, size_t size, const char *name) {
     // A first line #!lua names the engine; its end stays, so that lines keep their numbers.
     if (size >= 2 && source[0] == '#' && source[1] == '!') {
         const char *end = memchr(source, '\n', size);
@@ -166,24 +172,25 @@ static int compile(lua_State *lua, const char *source, size_t size) {
         lua_pushstring(lua, "compiled scripts aren't taken");
         return 0;
     }
-    return luaL_loadbuffer(lua, source, size, "@user_script") == 0;
+    return luaL_loadbuffer(lua, source, size, name) == 0;
 }
 
-static void send_compile_error(lua_State *lua) {
+static void send_compile_error(lua_State *lua, const char *what) {
     struct buffer out = {0};
     const char *text = lua_tolstring(lua, -1, NULL);
-    buffer_append_text(&out, "ERR Error compiling script (new function): %s", text ? text : "unknown error");
+    buffer_append_text(&out, "ERR Error compiling %s: %s", what, text ? text : "unknown error");
     channel_send(redis_library.channel, 'X', &out);
     free(out.bytes);
 }
 
 static void serve_compile(lua_State *lua, struct message *message) {
-    if (!compile(lua, message->body, message->size)) return send_compile_error(lua);
+    if (!compile(lua, message->body, message->size, "@user_script"))
+        return send_compile_error(lua, "script (new function)");
     channel_send(redis_library.channel, 'K', &(struct buffer){0});
 }
 
-/// A list of strings as the global `name`. 0 where the message is too short.
-static int take_list(lua_State *lua, struct message *message, const char *name) {
+/// Pushes a list of strings. 0 where the message is too short.
+static int take_list(lua_State *lua, struct message *message) {
     uint32_t count;
     if (!message_number(message, &count)) return 0;
     lua_createtable(lua, count < 4096 ? (int)count : 4096, 0);
@@ -194,7 +201,6 @@ static int take_list(lua_State *lua, struct message *message, const char *name) 
         lua_pushlstring(lua, bytes, size);
         lua_rawseti(lua, -2, (int)index);
     }
-    lua_setfield(lua, -2, name);
     return 1;
 }
 
@@ -204,7 +210,7 @@ static int push_script(lua_State *lua, const char *source, size_t size) {
         lua_rawgeti(lua, LUA_REGISTRYINDEX, host.chunk);
         return 1;
     }
-    if (!compile(lua, source, size)) return 0;
+    if (!compile(lua, source, size, "@user_script")) return 0;
     if (host.chunk != 0) luaL_unref(lua, LUA_REGISTRYINDEX, host.chunk);
     lua_pushvalue(lua, -1);
     host.chunk = luaL_ref(lua, LUA_REGISTRYINDEX);
@@ -214,9 +220,30 @@ static int push_script(lua_State *lua, const char *source, size_t size) {
     return 1;
 }
 
+/// Calls the function on the stack, above the message handler. Sends the error, and returns 0, where it fails.
+static int call_limited(lua_State *lua, int arguments, uint64_t limit) {
+    host.left = limit;
+    lua_gc(lua, LUA_GCRESTART, 0);
+    lua_sethook(lua, count_instructions, LUA_MASKCOUNT, HOOK_STEP);
+    int result = lua_pcall(lua, arguments, 1, 1);
+    lua_sethook(lua, NULL, 0, 0);
+    if (result != 0) send_error(lua);
+    return result == 0;
+}
+
+/// Takes the two values on top of the stack.
+static void set_arguments(lua_State *lua) {
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, host.globals);
+    lua_insert(lua, -3);
+    lua_setfield(lua, -3, "ARGV");
+    lua_setfield(lua, -2, "KEYS");
+    lua_settop(lua, -2);
+}
+
 static int serve_run(lua_State *lua, struct message *message) {
-    const char *source;
-    size_t size;
+    const char *source, *library;
+    size_t size, librarySize;
+    int isFunction = message->kind == 'G';
     if (message->size < 1) return 0;
     host.client3 = message->body[0] & 1;
     redis_library.script3 = 0;
@@ -224,28 +251,49 @@ static int serve_run(lua_State *lua, struct message *message) {
     message->size--;
     if (!message_string(message, &source, &size)) return 0;
     lua_rawgeti(lua, LUA_REGISTRYINDEX, host.handler);
-    lua_rawgeti(lua, LUA_REGISTRYINDEX, host.globals);
-    if (!take_list(lua, message, "KEYS") || !take_list(lua, message, "ARGV")) return 0;
-    lua_settop(lua, -2);
-    if (!push_script(lua, source, size)) {
-        send_compile_error(lua);
-        return 1;
+    if (isFunction) {
+        if (!message_string(message, &library, &librarySize)) return 0;
+        // A library that registers other functions each time it is loaded.
+        if (!functions_push(lua, library, librarySize, source, size)) lua_pushnil(lua);
+        snprintf(host.name, sizeof host.name, "%.*s", (int)size, source);
+    } else {
+        if (!push_script(lua, source, size)) {
+            send_compile_error(lua, "script (new function)");
+            return 1;
+        }
+        lua_rawgeti(lua, LUA_REGISTRYINDEX, host.environment);
+        lua_setfenv(lua, -2);
+        strcpy(host.name, host.sha);
     }
-    lua_rawgeti(lua, LUA_REGISTRYINDEX, host.environment);
-    lua_setfenv(lua, -2);
-    host.left = host.limit;
-    lua_gc(lua, LUA_GCRESTART, 0);
-    lua_sethook(lua, count_instructions, LUA_MASKCOUNT, HOOK_STEP);
-    int result = lua_pcall(lua, 0, 1, 1);
-    lua_sethook(lua, NULL, 0, 0);
-    if (result != 0) {
-        send_error(lua);
-        return 1;
-    }
+    if (!take_list(lua, message) || !take_list(lua, message)) return 0;
+    // A function gets them as arguments, and doesn't see the last script's.
+    for (int index = 0; isFunction && index < 2; index++) lua_pushnil(lua);
+    set_arguments(lua);
+    if (!call_limited(lua, isFunction ? 2 : 0, host.limit)) return 1;
     static struct buffer out;
     buffer_clear(&out);
     append_value(lua, &out, host.client3, redis_library.script3);
     channel_send(redis_library.channel, 'D', &out);
+    return 1;
+}
+
+static int serve_library(lua_State *lua, struct message *message) {
+    const char *name, *source;
+    size_t nameSize, size;
+    if (!message_string(message, &name, &nameSize) || !message_string(message, &source, &size)) return 0;
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, host.handler);
+    if (!compile(lua, source, size, "@user_function")) {
+        send_compile_error(lua, "function");
+        return 1;
+    }
+    host.name[0] = 0;
+    functions_begin(lua);
+    int isDone = call_limited(lua, 0, host.limit / 10);
+    struct buffer out = {0};
+    // Its code can make no call, so the message is still there.
+    functions_end(lua, isDone ? name : NULL, nameSize, &out);
+    if (isDone) channel_send(redis_library.channel, 'D', &out);
+    free(out.bytes);
     return 1;
 }
 
@@ -300,7 +348,11 @@ int mesh_lua_serve(int channel, uint64_t instructions) {
         lua_settop(host.lua, 0);
         switch (message.kind) {
         case 'C': serve_compile(host.lua, &message); break;
+        case 'B':
+            if (!serve_library(host.lua, &message)) return 1;
+            break;
         case 'E':
+        case 'G':
             if (!serve_run(host.lua, &message)) return 1;
             break;
         default: return 1;

@@ -132,47 +132,14 @@ static int redis_setresp(lua_State *lua) {
     return 0;
 }
 
-/// What the sidecar's table says of a command.
-enum command_kind { COMMAND_UNKNOWN, COMMAND_PLAIN, COMMAND_CONTAINER };
-
-static enum command_kind kind_of_command(const struct buffer *name) {
-    struct buffer request = {0};
-    // As pcall: an error is an answer.
-    buffer_append(&request, "\1", 1);
-    buffer_append_text(&request, "*3\r\n$7\r\nCOMMAND\r\n$4\r\nINFO\r\n$%zu\r\n", name->size);
-    buffer_append(&request, name->bytes, name->size);
-    buffer_append(&request, "\r\n", 2);
-    channel_send(redis_library.channel, 'Q', &request);
-    free(request.bytes);
-    struct message answer;
-    if (!channel_receive(redis_library.channel, &answer) || answer.kind != 'R') _exit(0);
-    // A list of one: nothing, or the command's ten facts, the last of which are its subcommands' ten each.
-    if (answer.size < 10 || memcmp(answer.body, "*1\r\n*", 5) != 0 || answer.body[5] == '-') return COMMAND_UNKNOWN;
-    const char *more = memmem(answer.body + 9, answer.size - 9, "*10\r\n", 5);
-    return more == NULL ? COMMAND_PLAIN : COMMAND_CONTAINER;
-}
-
-/// Whether the user may call this command: there is one user, who may call all that there are.
+/// Whether the user may make this call. The state answers a call of this function's own name with 1 or 0.
 static int redis_acl_check_cmd(lua_State *lua) {
-    int count = lua_gettop(lua);
-    if (count == 0) return raise_error(lua, "ERR Please specify at least one argument for this redis lib call");
-    for (int index = 1; index <= count; index++)
-        if (!lua_isstring(lua, index))
-            return raise_error(lua, "ERR Lua redis lib command arguments must be strings or integers");
-    struct buffer name = {0};
-    size_t size;
-    const char *word = lua_tolstring(lua, 1, &size);
-    buffer_append(&name, word, size);
-    enum command_kind kind = kind_of_command(&name);
-    if (kind == COMMAND_CONTAINER && count > 1) {
-        word = lua_tolstring(lua, 2, &size);
-        buffer_append(&name, "|", 1);
-        buffer_append(&name, word, size);
-        kind = kind_of_command(&name);
-    }
-    free(name.bytes);
-    if (kind == COMMAND_UNKNOWN) return raise_error(lua, "ERR Invalid command passed to redis.acl_check_cmd()");
-    lua_pushboolean(lua, 1);
+    if (lua_gettop(lua) == 0)
+        return raise_error(lua, "ERR Please specify at least one argument for this redis lib call");
+    lua_pushstring(lua, "redis.acl_check_cmd");
+    lua_insert(lua, 1);
+    call(lua, 0);
+    lua_pushboolean(lua, lua_tonumber(lua, -1) == 1);
     return 1;
 }
 

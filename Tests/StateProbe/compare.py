@@ -229,10 +229,8 @@ def run(options, seed, redis, probe):
     sent, differences, known, history, counted = 0, 0, {}, [], []
     begun = time.monotonic()
     ask(probe, b"flushall")
-    # A strong state takes no command of the connection into a transaction, and an eventual one swaps no databases.
+    # A strong state takes no command of the connection into a transaction.
     left_out = {b"multi"} if b"raft_role" in ask(probe, b"info", b"raft")[0] else set()
-    if b"not available" in ask(probe, b"swapdb", b"0", b"0")[0]:
-        left_out.add(b"swapdb")
     is_eventual = b"crdt_replica" in ask(probe, b"info", b"crdt")[0]
 
     def is_left_out(call):

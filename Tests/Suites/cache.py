@@ -68,16 +68,17 @@ class Cache:
             self.unpack(f"{path}.tar.gz")
         return path
 
-    def redis_source(self):
-        """The folder with the sources of Debian's redis, by the very mirrors that this machine's packages are from."""
-        found = glob.glob(f"{self.folder}/redis-[0-9]*[0-9]/runtest")
+    def debian_source(self, name, release=None):
+        """The folder with the sources of a package of Debian's, by the mirrors that this machine's packages are from."""
+        found = glob.glob(f"{self.folder}/{name}-[0-9]*/runtest")
         if found:
             return os.path.dirname(found[0])
         place = f"{self.folder}/packages"
         for part in ("lists/partial", "cache/archives/partial"):
             os.makedirs(f"{place}/{part}", exist_ok=True)
-        targets = call(["apt-get", "indextargets", "--format", "$(REPO_URI) $(CODENAME) $(COMPONENT)",
-                        "Created-By: Packages", "Origin: Debian"], "the package sources", 60)
+        targets = call(["apt-get", "indextargets", "--format", f"$(REPO_URI) {release or '$(CODENAME)'} $(COMPONENT)",
+                        "Created-By: Packages", "Origin: Debian", *(["Label: Debian"] if release else [])],
+                       "the package sources", 60)
         key = f"[signed-by={KEYS}] " if os.path.exists(KEYS) else ""
         with open(f"{place}/sources.list", "w") as file:
             file.writelines(f"deb-src {key}{target}\n" for target in sorted(set(targets.splitlines())))
@@ -86,9 +87,9 @@ class Cache:
                    # Who downloads is who asks: a folder in a home may be closed to others.
                    "-oAPT::Sandbox::User="]
         call(["apt-get", "-q", *options, "update"], "the lists of source packages", 300)
-        call(["apt-get", "-q", *options, "source", "--download-only", "redis"], "redis's source", 300, cwd=place)
-        self.unpack(sorted(glob.glob(f"{place}/redis_*.orig.tar.*"))[-1])
-        return self.redis_source()
+        call(["apt-get", "-q", *options, "source", "--download-only", name], f"{name}'s source", 300, cwd=place)
+        self.unpack(sorted(glob.glob(f"{place}/{name}_*.orig.tar.*"))[-1])
+        return self.debian_source(name)
 
     def unpack(self, archive):
         """All of it or nothing, beside the others."""

@@ -1,5 +1,6 @@
 """The suites: what each runs, and how its output is read."""
 
+import collections
 import os
 import re
 import shutil
@@ -15,19 +16,18 @@ class Result:
         self.passed, self.failed, self.skipped, self.output = [], {}, [], output
 
     def line(self, name):
-        names = ", ".join(self.failed)
-        return (f"{name}: passed {len(self.passed)}, failed {len(self.failed)}"
-                f"{f' ({names})' if names else ''}, skipped {len(self.skipped)}")
+        return f"{name}: passed {len(self.passed)}, failed {len(self.failed)}, skipped {len(self.skipped)}"
 
 
 class Pytest:
     """Anything that pytest runs."""
 
-    def __init__(self, name, where, tests, brief=None, datapath="veth", programs=(), limit=900):
-        self.name, self.where, self.tests, self.brief = name, where, tests, brief or tests
+    def __init__(self, name, where, tests, brief=None, datapath="veth", programs=(), limit=900, options=()):
+        self.name, self.where, self.tests = name, where, tests
+        self.brief, self.options = tests if brief is None else brief, options
         self.datapath, self.programs, self.limit = datapath, programs, limit
 
-    def run(self, cache, server, long):
+    def run(self, cache, server, long, only=None):
         for program in self.programs:
             cache.program(program)
         folder = cache.python_source(self.where) if self.where else HERE
@@ -36,7 +36,7 @@ class Pytest:
         output, code = server.run(
             [python, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--timeout=60", "--tb=short",
              f"--junitxml={report}", f"--basetemp={server.folder}/files", f"--rootdir={folder}",
-             *(self.tests if long else self.brief)],
+             *(only or (self.tests if long else self.brief)), *self.options],
             self.limit, cwd=folder, PATH=f"{os.path.dirname(python)}:{server.environment['PATH']}")
         result = Result(output)
         if not os.path.exists(report):
@@ -60,39 +60,42 @@ class Pytest:
             result.passed.append(name)
 
 
-class RedisTcl:
-    """Redis's own suite against an external server, a unit at a time: one that hangs doesn't hide the others."""
+class TclSuite:
+    """Redis's or Valkey's own suite at an external server, a unit at a time: one that hangs doesn't hide the others."""
 
-    name, datapath = "redis-tcl", "veth"
-    BRIEF = ["unit/type/incr", "unit/type/hash", "unit/quit", "unit/info-command"]
-    UNITS = [
-        "unit/type/string", "unit/type/incr", "unit/type/list", "unit/type/list-2", "unit/type/list-3",
-        "unit/type/set", "unit/type/zset", "unit/type/hash", "unit/expire", "unit/multi", "unit/scan", "unit/pubsub",
-        "unit/scripting", "unit/keyspace", "unit/quit", "unit/info", "unit/info-command",
-"unit/introspection", "unit/introspection-2", "unit/other",
-    ]
-    # Not unit/auth, which skips itself at an external server, nor unit/protocol, which waits for ever at one, be it
-    # redis-server.
+    datapath = "veth"
+    # Not unit/auth, which needs servers of its own.
+    UNITS = ["unit/" + unit for unit in """
+        type/string type/incr type/list type/list-2 type/list-3 type/set type/zset type/hash type/stream
+        type/stream-cgroups keyspace scan sort expire other multi quit pubsub bitops bitfield geo hyperloglog dump protocol
+        violations scripting functions introspection introspection-2 info-command slowlog pause lazyfree querybuf
+        tracking""".split()] + ["integration/redis-cli"]
     # What a server of another kind can't have, in the suite's own words.
-    TAGS = "-needs:repl -needs:debug -needs:save -needs:config-maxmemory -needs:latency -needs:local-process"
+    TAGS = ("-needs:repl -needs:debug -needs:save -needs:config-maxmemory -needs:latency -needs:local-process "
+            "-large-memory -cluster")
+    SECONDS = 400
 
-    # Where FUNCTION LOAD isn't there it leaves the connection to the server in a state that no later test survives.
-    # Tests/SidecarTests/Scripts has what it tests.
-    SKIPPED = "Script return recursive object"
+    def __init__(self, name, package, brief=(), units=UNITS, release=None, options=(), unskips=False):
+        """UNSKIPS: each unit's first server is the external one, though the unit says that it can't be."""
+        self.name, self.package, self.brief, self.units = name, package, brief, units
+        self.release, self.options, self.unskips = release, options, unskips
 
-    def run(self, cache, server, long):
+    def run(self, cache, server, long, only=None):
+        units = [unit for unit in self.units if unit in only] if only else self.units if long else self.brief
         cache.program("tclsh8.6")
-        source = cache.redis_source()
-        place = f"{server.folder}/redis"
-        shutil.copytree(source, place, ignore=shutil.ignore_patterns("deps", "src", "modules"))
+        place = f"{server.folder}/source"
+        shutil.copytree(cache.debian_source(self.package, self.release), place,
+                        ignore=shutil.ignore_patterns("deps", "src", "modules"))
         os.mkdir(f"{place}/src")
-        for program in ("redis-cli", "redis-benchmark"):
-            os.symlink(cache.program(program), f"{place}/src/{program}")
+        for program in ("cli", "benchmark"):
+            os.symlink(cache.program(f"redis-{program}"), f"{place}/src/{self.package}-{program}")
         result = Result()
-        for unit in self.UNITS if long else self.BRIEF:
+        for unit in units:
+            if self.unskips:
+                unskip(f"{place}/tests/{unit}.tcl")
             output, code = server.run(
                 ["./runtest", "--host", server.host, "--port", str(server.port), "--durable", "--single", unit,
-                 "--tags", self.TAGS, "--skiptest", self.SKIPPED], 120, cwd=place)
+                 "--tags", self.TAGS, *self.options], self.SECONDS, cwd=place)
             result.output += f"== {unit}\n{output}"
             self.read(unit, output, code, result)
         return result
@@ -100,21 +103,34 @@ class RedisTcl:
     def read(self, unit, output, code, result):
         """One line a test: `[ok]: name (2 ms)`, `[err]: name in tests/unit/x.tcl`, and what was said in the next."""
         lines = output.split("\n")
+        seen = collections.Counter()
         for number, line in enumerate(lines):
             kind, _, rest = line.partition("]: ")
-            name = f"{unit}: " + re.sub(r" in tests/\S+$| \(\d+ ms\)$", "", rest)
+            name = f"{unit}: " + re.sub(r" in tests/\S+$| \(\d+ ms\)$", "", rest).strip()
+            if kind in ("[ok", "[err"):
+                # Some tests run twice under one name.
+                seen[name] += 1
+                name += f" [{seen[name]}]" if seen[name] > 1 else ""
             if kind == "[ok":
                 result.passed.append(name)
             elif kind in ("[skip", "[ignore"):
                 result.skipped.append(name)
             elif kind == "[err":
-                said = " ".join(lines[number + 1:number + 3])
-                result.failed[name] = said[:200]
+                result.failed[name] = " ".join(lines[number + 1:number + 3])[:300]
             elif kind == "[exception":
                 result.failed[f"{unit}: the unit ends early"] = rest[:200]
         if code is None:
             last = name_of_last(lines)
-            result.failed[f"{unit}: the unit hangs"] = f"no end after 120 s; the last to end was: {last}"
+            result.failed[f"{unit}: the unit hangs"] = f"no end after {self.SECONDS} s; the last to end was: {last}"
+
+
+def unskip(path):
+    """Keeps the first block of tests alone, without its tag `external:skip`."""
+    with open(path) as file:
+        text = file.read()
+    end = text.index("\n}\n", text.index("start_server")) + 3
+    with open(path, "w") as file:
+        file.write(text[:end].replace("external:skip", "", 1))
 
 
 def name_of_last(lines):
@@ -126,8 +142,9 @@ class Commands:
     """Random commands, each reply compared with redis-server's, which runs beside the client."""
 
     name, datapath = "commands", "veth"
+    brief = True
 
-    def run(self, cache, server, long):
+    def run(self, cache, server, long, only=None):
         command = ["python3", f"{ROOT}/Tests/StateProbe/compare.py", "--server", f"{server.host}:{server.port}",
                    "--redis", cache.program("redis-server"), "--commands", "300000" if long else "20000"]
         # The long form tries others each time.
@@ -147,6 +164,17 @@ SUITES = [
     Pytest("redis-py", None, ["clients/test_redis_py.py"], datapath="slirp"),
     Pytest("huey", "huey", ["huey/tests"], brief=["huey/tests", "-k", "redis or Redis or helpers or lock"]),
     Pytest("rq", "rq", ["tests"], brief=["tests/test_queue.py", "tests/test_job.py", "tests/test_results.py"]),
-    RedisTcl(),
+    Pytest("redis-py-own", "redis", [f"tests/test_{name}.py" for name in (
+        "commands", "encoding", "function", "hash", "lock", "monitor", "pipeline", "pubsub", "scripting")], brief=[],
+        options=("-m", "not onlycluster and not redismod and not replica and not ssl")),
+    TclSuite("redis-tcl", "redis", ["unit/type/incr", "unit/type/hash", "unit/quit", "unit/info-command"]),
+    # Units that are written for a server of their own, and need none.
+    TclSuite("redis-tcl-more", "redis", units=["unit/pubsubshard", "unit/info", "unit/acl-v2", "unit/acl"], unskips=True),
+    # Debian 12 has no Valkey. Its encodings, and its limits for them, are those of later versions.
+    TclSuite("valkey-tcl", "valkey", units=TclSuite.UNITS[:-1], release="trixie", options=("--ignore-encoding",)),
     Commands(),
 ]
+
+# These run only when they are named, and their failures are listed, not compared: Valkey 8.1 tests much that Redis 7.0
+# hasn't got, and some of its units then wait until their time is over.
+COUNTED = {"valkey-tcl"}

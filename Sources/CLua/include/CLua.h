@@ -16,6 +16,8 @@ const char *mesh_lua_load(void);
 /// Each message is 4 bytes of length, little-endian, then a kind and what it says:
 ///   'C' source                     compile only            answers 'K', or 'X' with the error
 ///   'E' version 3? (1 byte), source, keys, arguments       answers 'D' with the reply as RESP, or 'X'
+///   'B' library's name, source     load a library          answers 'D' with its functions as RESP, or 'X'
+///   'G' version 3?, function, library, keys, arguments     answers as 'E' does
 ///   'R' RESP                       the answer to a 'Q'
 ///   'Q' flags, RESP                (from here) a command that the script calls; 1: as pcall, 2: answer in RESP3
 ///   'L' level, text                (from here) redis.log

@@ -11,6 +11,7 @@ struct StateBeginning {
     let kind: StateContents.Kind
     /// Of the new files.
     let files: StateGroup
+    var hasUsers = true
 
     /// - Parameter parent: the folder above the replica's.
     func write(_ contents: StateContents, to log: inout StateLogRun, beneath parent: String) throws {
@@ -24,7 +25,7 @@ struct StateBeginning {
             let taken: StateContents
             do {
                 taken = try contents.begun(
-                    as: kind, name: name, files: files, group: group, at: now, seed: seed)
+                    as: kind, name: name, files: files, group: group, at: now, seed: seed, hasUsers: hasUsers)
             } catch {
                 throw Complaint("the state can't be read: \(error)", fix: "update mesh")
             }

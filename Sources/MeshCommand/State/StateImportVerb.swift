@@ -35,6 +35,9 @@ struct StateImportVerb: Verb {
     @Flag(help: "Write the state's data as new changes, for replicas that refuse the old ones.")
     var anew = false
 
+    @Flag(help: "Leave out the users of ACL SETUSER, as when their passwords are lost.")
+    var withoutUsers = false
+
     @Option(help: "strong or eventual: as in its workload's config; by default as it was exported.")
     var consistency: StateContents.Kind?
 
@@ -60,8 +63,9 @@ struct StateImportVerb: Verb {
         }
         var log = try StateLogRun("\(folder)/slot-0", StateLogConfiguration(group: group, fsync: .none))
         var taken = contents
-        if kind == .strong || contents.kind == .strong {
-            try StateBeginning(kind: kind, files: group).write(contents, to: &log, beneath: folder)
+        if kind == .strong || contents.kind == .strong || withoutUsers {
+            try StateBeginning(kind: kind, files: group, hasUsers: !withoutUsers).write(
+                contents, to: &log, beneath: folder)
         } else {
             if anew { taken = try renewed(contents, log.folder) }
             try log.take(taken)

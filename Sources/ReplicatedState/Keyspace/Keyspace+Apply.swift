@@ -15,7 +15,11 @@ extension Keyspace {
 
     private mutating func apply(_ mutation: Mutation) {
         if case .large(let change) = mutation { return apply(change) }
-        guard let stored = mutation.key else { return deleteEverything() }
+        guard let stored = mutation.key else {
+            applyToCatalog(mutation)
+            return deleteEverything()
+        }
+        if Catalog.holds(stored) { return applyToCatalog(mutation) }
         guard let (database, key) = Keyspace.resolve(stored) else { return applySharedEvent(mutation) }
         selected = database
         switch mutation {

@@ -18,6 +18,14 @@ extension Keyspace {
                 total.add(own)
             }
         }
+        // As the keys that release 0.1.0 takes them for.
+        for (key, value) in catalog.entries {
+            var own = DigestSum()
+            own.add([ByteString(String(Catalog.database)), ByteString(Array(key.bytes[2...]))])
+            own.add(Keyspace.digest(Value(string: value)))
+            own.add(["-"])
+            total.add(own)
+        }
         return total.text
     }
 

@@ -248,13 +248,15 @@ extension Keyspace {
     @inline(__always)
     static func stored(_ key: ByteString, in database: Int) -> ByteString {
         if database == 0, key.bytes.first != 0 { return key }
-        return ByteString([0, UInt8(truncatingIfNeeded: database)] + key.bytes)
+        let isMarked = database == Catalog.database && key.bytes.starts(with: Catalog.marker)
+        return ByteString([0, isMarked ? Catalog.escape : UInt8(truncatingIfNeeded: database)] + key.bytes)
     }
 
     /// The database and key that a mutation names; nil: no database of ours.
     static func resolve(_ stored: ByteString) -> (database: Int, key: ByteString)? {
         guard stored.bytes.first == 0 else { return (0, stored) }
-        guard stored.count >= 2, Int(stored.bytes[1]) < Limits.stateDatabases else { return nil }
-        return (Int(stored.bytes[1]), ByteString(Array(stored.bytes[2...])))
+        guard stored.count >= 2, !Catalog.holds(stored) else { return nil }
+        let database = stored.bytes[1] == Catalog.escape ? Catalog.database : Int(stored.bytes[1])
+        return database < Limits.stateDatabases ? (database, ByteString(Array(stored.bytes[2...]))) : nil
     }
 }

@@ -70,6 +70,8 @@ extension StateServer {
             ("mem_replication_metadata", String(replicationBytes)),
             ("mem_replication_backlog", String(queuedBytes)), ("mem_clients_normal", String(connections)),
             ("number_of_cached_scripts", String(scripts.count)),
+            ("number_of_functions", String(administration.functions.count)),
+            ("number_of_libraries", String(administration.libraries.count)),
             ("maxmemory", String(configuration.memoryMaximum)), ("maxmemory_policy", "noeviction"),
         ]
     }

@@ -20,6 +20,7 @@ package struct Keyspace {
     // MARK: State
 
     var databases: [Database]
+    var catalog = Catalog()
     var settings = KeyspaceSettings()
     /// Roughly the bytes that all keys take; see `Footprint`.
     var footprint = 0

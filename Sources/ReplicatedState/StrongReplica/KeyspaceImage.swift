@@ -25,6 +25,7 @@ extension Keyspace {
                         Keyspace.stored(entry.key, in: number), WallTime(milliseconds: entry.value.expiry)))
             }
         }
+        for mutation in catalog.image { add(mutation) }
         if !piece.isEmpty { take(piece) }
     }
 

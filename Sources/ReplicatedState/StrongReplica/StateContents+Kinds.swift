@@ -24,12 +24,18 @@ extension StateContents {
     ///   - files: the group of that replica's files.
     ///   - group: of a strong state, which begins with this replica alone.
     ///   - seed: random, for the hash of the keys.
+    ///   - hasUsers: false leaves out the users of ACL SETUSER.
     /// - Throws: Why what is kept here can't be read.
     package func begun(
-        as kind: Kind, name: [UInt8], files: StateGroup, group: UInt64, at now: Now, seed: UInt64
+        as kind: Kind, name: [UInt8], files: StateGroup, group: UInt64, at now: Now, seed: UInt64,
+        hasUsers: Bool = true
     ) throws(StateUnreadable) -> StateContents {
         var keyspace = Keyspace(seed: seed)
         keyspace.apply(try shown(at: now, seed: seed))
+        if !hasUsers {
+            keyspace.apply(
+                keyspace.catalog.entries.keys.filter { Catalog.entry($0)?.kind == .user }.map { .delete($0) })
+        }
         guard kind == .strong else {
             var shown: [Mutation] = []
             keyspace.image(atMost: Limits.stateChunkBytesMaximum) { shown += $0 }

@@ -24,6 +24,8 @@ final class ScriptClient: ScriptEngine {
     private let patience: MonotonicTime.Span
     private var channel: Int32 = -1
     private var deadline = MonotonicTime(nanoseconds: 0)
+    /// The code of each library that the process has loaded.
+    private var libraries: [ByteString: ByteString] = [:]
 
     /// - Parameters:
     ///   - patience: how long a script may take.
@@ -56,9 +58,7 @@ final class ScriptClient: ScriptEngine {
             let answer = try receive()
             switch answer.kind {
             case "K": return nil
-            case "X":
-                let text = ScriptClient.line(answer.body[...])
-                return text.hasPrefix("ERR ") ? String(text.dropFirst(4)) : text
+            case "X": return ScriptClient.problem(answer.body)
             default: throw refusal(answer.kind, answer.body)
             }
         } catch {
@@ -67,19 +67,54 @@ final class ScriptClient: ScriptEngine {
         }
     }
 
+    func load(_ library: ByteString, code: ByteString) -> LibraryLoading {
+        // Those that were deleted stay in the process.
+        if libraries.count >= 2 * Limits.stateLibrariesMaximum { end() }
+        var body: [UInt8] = []
+        for text in [library, code] { ScriptClient.append(text, to: &body) }
+        do throws(Failure) {
+            try open()
+            try send("B", body)
+            let answer = try converse { _, _ in [] }
+            if answer.first == UInt8(ascii: "-") {
+                return .refused(ScriptClient.problem(Array(answer.dropFirst().dropLast(2))))
+            }
+            libraries[library] = code
+            return .registered(answer.isEmpty ? [] : Array(try request(answer[...])))
+        } catch {
+            end()
+            return .refused(error.reason)
+        }
+    }
+
+    private static func problem(_ bytes: [UInt8]) -> String {
+        let text = line(bytes[...])
+        return text.hasPrefix("ERR ") ? String(text.dropFirst(4)) : text
+    }
+
     func run(
-        _ script: ByteString, keys: [ByteString], arguments: [ByteString], version: UInt8,
+        _ script: Script, keys: [ByteString], arguments: [ByteString], version: UInt8,
         call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
     ) -> [UInt8] {
         var body: [UInt8] = [version == 3 ? 1 : 0]
-        ScriptClient.append(script, to: &body)
+        var kind: Unicode.Scalar = "E"
+        switch script {
+        case .text(let text): ScriptClient.append(text, to: &body)
+        case .function(let name, let library, let code):
+            if channel >= 0, isClosed { end() }
+            if libraries[library] != code, case .refused(let problem) = load(library, code: code) {
+                return Array("-ERR \(problem)\r\n".utf8)
+            }
+            kind = "G"
+            for text in [name, library] { ScriptClient.append(text, to: &body) }
+        }
         for list in [keys, arguments] {
             ScriptClient.append(list.count, to: &body)
             for item in list { ScriptClient.append(item, to: &body) }
         }
         do throws(Failure) {
             try open()
-            try send("E", body)
+            try send(kind, body)
             return try converse(call)
         } catch {
             end()
@@ -165,7 +200,7 @@ final class ScriptClient: ScriptEngine {
     private func end() {
         guard channel >= 0 else { return }
         close(channel)
-        channel = -1
+        (channel, libraries) = (-1, [:])
         starter.endScripts()
     }
 

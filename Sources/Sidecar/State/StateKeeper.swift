@@ -227,6 +227,7 @@ extension StateSettings {
 
     private func strong(seed: UInt64) -> StrongReplica.Settings {
         var server = StateConfiguration()
+        server.system = .machine
         server.memoryMaximum = Int(clamping: configuration.memory)
         server.largeElements = Limits.largeElements
         var settings = StrongReplica.Settings(
@@ -241,6 +242,7 @@ extension StateSettings {
 
     private func eventual(seed: UInt64) -> StateReplica.Settings {
         var server = StateConfiguration()
+        server.system = .machine
         server.consistency = .eventual
         server.conditional =
             switch configuration.conditional {

@@ -18,8 +18,9 @@ enum CommandNotes {
     static let scripts = [
         "- Lua 5.1 with `bit`, `struct`, `cmsgpack`, and `cjson` where Debian's lua-cjson is installed. A script has 5 s and",
         "  200 million instructions, and its calls and its reply 64 MiB each.",
-        "- `coroutine` isn't there. `redis.acl_check_cmd` is true of every command, since there is one user who may call all;",
-        "  `redis.breakpoint` and `redis.debug` do nothing, and `redis.set_repl` has nothing to choose.",
+        "- Other clients wait while a script or a function runs. None is answered `BUSY`, and so `SCRIPT KILL` and",
+        "  `FUNCTION KILL` never find one to end. The code of a library has 20 million instructions while it is loaded.",
+        "- `coroutine` isn't there. `redis.breakpoint` and `redis.debug` do nothing, and `redis.set_repl` has nothing to choose.",
         "- `struct` reads signed integers of 9 to 15 bytes as they were written, where Redis mistakes their sign.",
     ]
 
@@ -29,7 +30,9 @@ enum CommandNotes {
         "",
         "- `CLIENT MAINT_NOTIFICATIONS` (go-redis, redis-py): Redis 7.0 hasn't got it either. They go on without.",
         "- `SENTINEL`, `CLUSTER`: libraries that are told to look for a cluster. Configure a single server.",
-        "- `SLOWLOG`, `LATENCY`: redis_exporter and its like. `INFO` is there, and `mesh metrics`.",
-        "- `FUNCTION LOAD`, `FCALL`: libraries that keep their scripts as functions. `EVALSHA` is there.",
+        "- `LATENCY HISTOGRAM`: redis_exporter. `INFO commandstats`, `SLOWLOG` and `LATENCY LATEST` are there.",
+        "",
+        "Each test of Redis's, Valkey's and redis-py's suites that fails here is named, with its reason, in",
+        "[Tests/Suites/expected](../Tests/Suites/expected).",
     ]
 }

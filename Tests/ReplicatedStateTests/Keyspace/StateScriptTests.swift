@@ -5,31 +5,10 @@ import Testing
 /// What surrounds scripts; the engine here runs each line of a script as a command.
 @Suite("Scripts at the state")
 struct StateScriptTests {
-    private final class Lines: ScriptEngine {
-        func problem(of script: ByteString) -> String? { nil }
-
-        func run(
-            _ script: ByteString, keys: [ByteString], arguments: [ByteString], version: UInt8,
-            call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
-        ) -> [UInt8] {
-            var last: [UInt8] = []
-            var chosen: UInt8 = 2
-            for line in script.bytes.split(separator: 10) where line.first != UInt8(ascii: "#") {
-                if line.elementsEqual("setresp 3".utf8) {
-                    chosen = 3
-                    continue
-                }
-                last = call(ContiguousArray(line.split(separator: 32).map { ByteString(Array($0)) }), chosen)
-                if last.first == UInt8(ascii: "-") { break }
-            }
-            return last
-        }
-    }
-
     private func state() -> (TestState, ClientID) {
         let state = TestState()
         var hooks = StateHooks()
-        hooks.scriptEngine = Lines()
+        hooks.scriptEngine = LineEngine()
         state.setHooks(hooks)
         return (state, state.open())
     }
@@ -136,5 +115,37 @@ struct StateScriptTests {
         #expect(state.call("exec", client) == "*1 $1 v")
         state.setWriteRefusal(nil)
         #expect(state.call("set k w", client) == "+OK")
+    }
+}
+
+/// Runs each line of a script as a command. A library's lines are `function flags command…`, with `-` for no flags.
+final class LineEngine: ScriptEngine {
+    func problem(of script: ByteString) -> String? { nil }
+
+    private func lines(_ code: ByteString) -> [[ByteString]] {
+        code.bytes.split(separator: 10).filter { $0.first != UInt8(ascii: "#") }
+            .map { $0.split(separator: 32).map { ByteString(Array($0)) } }
+    }
+
+    func load(_ library: ByteString, code: ByteString) -> LibraryLoading {
+        .registered(lines(code).flatMap { [$0[0], "", $0[1] == "-" ? "" : $0[1]] })
+    }
+
+    func run(
+        _ script: Script, keys: [ByteString], arguments: [ByteString], version: UInt8,
+        call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
+    ) -> [UInt8] {
+        let calls: [[ByteString]] =
+            switch script {
+            case .text(let text): lines(text)
+            case .function(let name, _, let code):
+                lines(code).filter { $0[0] == name }.map { Array($0[2...]) }
+            }
+        var last: [UInt8] = []
+        var chosen: UInt8 = 2
+        for words in calls where last.first != UInt8(ascii: "-") {
+            if words == ["setresp", "3"] { chosen = 3 } else { last = call(ContiguousArray(words), chosen) }
+        }
+        return last
     }
 }

@@ -157,9 +157,11 @@ struct StateServerTests {
         #expect(state.call("set a \(long)", client) == "+OK")
         #expect(
             state.call("set b 1", client) == "-OOM command not allowed when used memory > 'maxmemory'.")
-        for more in ["0", "1001", "1gb"] {
+        for more in ["1001", "1gb"] {
             #expect(state.call("config set maxmemory \(more)", client).contains("grants 1000 bytes"))
         }
+        #expect(state.call("config set maxmemory 0", client) == "+OK")
+        #expect(state.call("config get maxmemory", client).hasSuffix(" 1000"))
         #expect(state.call("config set maxmemory 999", client) == "+OK")
         #expect(state.call("del a", client) == ":1")
         #expect(state.call("set b 1", client) == "+OK")
@@ -205,7 +207,7 @@ struct StateServerTests {
         #expect(state.call("set a 1", client) == "+OK")
         #expect(state.call("set a 1 nx", client).hasPrefix("-ERR SET would be atomic on this replica only"))
         #expect(state.call("setnx a 1", client).hasPrefix("-ERR SETNX would"))
-        #expect(state.call("swapdb 0 1", client).hasPrefix("-ERR SWAPDB is not available"))
+        #expect(state.call("swapdb 0 1", client) == "+OK")
         #expect(state.call("info state", client).contains("unsafe_conditional_ops:2"))
     }
 

@@ -76,13 +76,13 @@ struct TrackingTests {
         #expect(state.take(optIn) == ">2 $10 invalidate *1 $1 a")
     }
 
-    @Test("in broadcasting mode prefixes count, and the keys of a command come together")
+    @Test("in broadcasting mode prefixes count, and the keys of a command come together for each")
     func broadcast() {
         let (some, all, writer) = (
             reader("bcast prefix user: prefix x"), reader("bcast noloop"), state.open()
         )
         state.call("mset user:1 a other b xy c", writer)
-        #expect(state.take(some) == ">2 $10 invalidate *2 $6 user:1 $2 xy")
+        #expect(state.take(some) == ">2 $10 invalidate *1 $6 user:1 >2 $10 invalidate *1 $2 xy")
         #expect(state.take(all) == ">2 $10 invalidate *3 $6 user:1 $5 other $2 xy")
         #expect(state.call("set k 1", all) == "+OK")
         #expect(

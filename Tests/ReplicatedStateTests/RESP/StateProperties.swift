@@ -16,6 +16,8 @@ enum StateProperties {
         "MULTI\r\nZADD z 1.5 a inf b\r\nZRANGE z 0 -1 WITHSCORES\r\nLPUSH l 1 2 3\r\nEXEC\r\nBLPOP l 0\r\n",
         "HSET h f \"v \\x41\"\r\nHINCRBY h n 9223372036854775807\r\nSADD s 1 2 x\r\nSPOP s 2\r\nSCAN 0 COUNT 5\r\n",
         "SUBSCRIBE c\r\nHELLO 3\r\nSETRANGE k 10 x\r\nLCS k k IDX\r\nGETRANGE k -3 -1\r\nEXPIRE k 10 NX\r\n",
+        "ACL SETUSER default %R~a* &c -@all +get +acl +select|1 (+@write ~b) >pw\r\nGET b\r\nACL LIST\r\nACL LOG\r\n",
+        "MONITOR\r\nCONFIG SET slowlog-log-slower-than 0\r\nSLOWLOG GET\r\nFUNCTION LOAD \"#!lua name=a\\n\"\r\n",
         "XADD s 1 a b\r\nXGROUP CREATE s g 0 ENTRIESREAD 0\r\nXREADGROUP GROUP g c COUNT 2 STREAMS s >\r\n"
             + "XCLAIM s g d 0 1 IDLE 5\r\nXDEL s 1\r\nXAUTOCLAIM s g c 0 -\r\nXINFO STREAM s FULL\r\n",
     ].map { (text: String) in Array(text.utf8) }

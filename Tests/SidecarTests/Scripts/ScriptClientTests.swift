@@ -52,7 +52,7 @@ struct ScriptClientTests {
         _ client: ScriptClient, calls: (ContiguousArray<ByteString>, UInt8) -> [UInt8] = { _, _ in [] }
     ) -> String {
         let reply = client.run(
-            ByteString("script"), keys: [], arguments: [], version: 2, call: calls)
+            .text("script"), keys: [], arguments: [], version: 2, call: calls)
         return String(decoding: reply, as: UTF8.self)
     }
 

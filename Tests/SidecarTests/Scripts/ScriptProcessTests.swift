@@ -62,7 +62,7 @@ struct ScriptProcessTests {
         reply: String = "+OK\r\n"
     ) -> String {
         let answer = client.run(
-            ByteString(script), keys: keys.map { ByteString($0) },
+            .text(ByteString(script)), keys: keys.map { ByteString($0) },
             arguments: arguments.map { ByteString($0) },
             version: version
         ) { _, _ in Array(reply.utf8) }
@@ -200,7 +200,7 @@ struct ScriptProcessTests {
         let client = ScriptClient(starter: spawner, patience: .seconds(60)) { lines.append("\($0) \($1)") }
         let count = Limits.scriptLogLinesMaximum + more
         let script = "for i = 1, \(count) do redis.log(redis.LOG_WARNING, 'line', i) end"
-        _ = client.run(ByteString(script), keys: [], arguments: [], version: 2) { _, _ in [] }
+        _ = client.run(.text(ByteString(script)), keys: [], arguments: [], version: 2) { _, _ in [] }
         #expect(lines.count == Limits.scriptLogLinesMaximum && lines.first == "3 line 1")
     }
 

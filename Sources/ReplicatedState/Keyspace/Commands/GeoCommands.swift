@@ -42,7 +42,8 @@ extension Keyspace {
             words.append(ByteString(DecimalText.bytes(of: Int64(Geohash(try place(index)).number))))
             words.append(arguments[index + 2])
         }
-        arguments = words
+        swap(&arguments, &words)
+        defer { arguments = words }
         try addScores()
     }
 

@@ -214,28 +214,33 @@ extension Keyspace {
             throw .syntax
         }
         if all {
-            record(.deleteAll)
+            recordDeletionOfAll()
             let home = selected
             deleteEverything()
             selected = home
         } else {
             let others = databases.indices.contains { $0 != selected && !databases[$0].items.isEmpty }
             if !others {
-                record(.deleteAll)
+                recordDeletionOfAll()
             } else if isRecording {
-                let (items, database) = (databases[selected].items, selected)
-                let change = LargeChange(.flush(database: database)) {
-                    items.entries.map { .delete(Keyspace.stored($0.key, in: database)) }
-                }
-                if recordsAsOne(items.count) {
-                    record(change, elements: items.count)
-                } else {
-                    for mutation in change.mutations() { record(mutation) }
-                }
+                recordFlush(of: selected)
             }
             clearSelected()
         }
         reply.ok()
+    }
+
+    /// Records that each key of one database goes, before it does.
+    mutating func recordFlush(of database: Int) {
+        let items = databases[database].items
+        let change = LargeChange(.flush(database: database)) {
+            items.entries.map { .delete(Keyspace.stored($0.key, in: database)) }
+        }
+        if recordsAsOne(items.count) {
+            record(change, elements: items.count)
+        } else {
+            for mutation in change.mutations() { record(mutation) }
+        }
     }
 
     private static func isFlushMode(_ word: ByteString) -> Bool {

@@ -23,6 +23,9 @@ extension Keyspace {
             swap(&key, &arguments[1])
             swap(&value, &arguments[2])
             store(value, under: key, at: find(key))
+            // MONITOR and the slow log read them afterwards.
+            swap(&key, &arguments[1])
+            swap(&value, &arguments[2])
             return reply.ok()
         }
         let options = arguments.count > 3 ? try setOptions(from: 3, isGet: false) : SetOptions()

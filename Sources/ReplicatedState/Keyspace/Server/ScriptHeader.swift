@@ -24,6 +24,12 @@ struct ScriptHeader {
         }
     }
 
+    /// Of a function.
+    init(flags: ArraySlice<UInt8>) throws(CommandError) {
+        isAbsent = false
+        try take(flags: flags)
+    }
+
     private mutating func take(flags: ArraySlice<UInt8>) throws(CommandError) {
         guard !flags.isEmpty else { return }
         for flag in flags.split(separator: UInt8(ascii: ","), omittingEmptySubsequences: false) {

@@ -35,6 +35,9 @@ final class StateClient {
     var libraryName = ByteString.empty
     var libraryVersion = ByteString.empty
     var isAuthenticated: Bool
+    var user = AccessUser.defaultName
+    /// It isn't the default user just because that needs no password.
+    var hasSignedIn = false
     var noEvict = false
     var replies = Replies.all
     /// nil: none has run yet.
@@ -60,6 +63,9 @@ final class StateClient {
     /// A key that it watches has changed.
     var isDisturbed = false
     var blocked: Blocked?
+    var isMonitor = false
+    /// The request that waits for the end of CLIENT PAUSE; the client is stalled meanwhile.
+    var heldCall: ContiguousArray<ByteString>?
     var channels: [ByteString] = [] { didSet { subscriptions = channels.count + patterns.count } }
     var patterns: [ByteString] = [] { didSet { subscriptions = channels.count + patterns.count } }
 
@@ -68,6 +74,8 @@ final class StateClient {
 
     private(set) var isInTransaction = false
     private(set) var subscriptions = 0
+
+    var shardChannels: Int { channels.count { Shard.name(of: $0) != nil } }
 
     enum Replies {
         case all, none, allButNext, allButThis
@@ -97,9 +105,10 @@ final class StateClient {
     /// - Parameter unread: bytes that arrived and aren't read yet.
     func description(now: Now, unread: Int) -> String {
         var flags = ""
+        if isMonitor { flags += "O" }
         if subscriptions > 0 { flags += "P" }
         if transaction != nil { flags += "x" }
-        if blocked != nil { flags += "b" }
+        if blocked != nil || heldCall != nil { flags += "b" }
         if let tracking {
             flags += "t" + (tracking.isBroken ? "R" : "") + (tracking.isBroadcast ? "B" : "")
         }
@@ -110,13 +119,14 @@ final class StateClient {
             ("id", String(id.number)), ("addr", address), ("laddr", localAddress), ("fd", String(id.number)),
             ("name", name.text), ("age", String((now.monotonic - opened.monotonic).milliseconds / 1000)),
             ("idle", String((now.monotonic - lastUse.monotonic).milliseconds / 1000)),
-            ("flags", flags.isEmpty ? "N" : flags), ("db", String(database)), ("sub", String(channels.count)),
-            ("psub", String(patterns.count)), ("ssub", "0"),
+            ("flags", flags.isEmpty ? "N" : flags), ("db", String(database)),
+            ("sub", String(channels.count - shardChannels)),
+            ("psub", String(patterns.count)), ("ssub", String(shardChannels)),
             ("multi", String(transaction?.calls.count ?? -1)), ("qbuf", String(unread)),
             ("qbuf-free", "0"), ("argv-mem", "0"), ("multi-mem", String(transaction?.bytes ?? 0)),
             ("rbs", "1024"), ("rbp", "0"), ("obl", String(output.count)), ("oll", "0"), ("omem", "0"),
             ("tot-mem", String(output.capacity + unread)), ("events", "r"),
-            ("cmd", lastCommand?.name ?? "NULL"), ("user", "default"), ("redir", String(redirectionNumber)),
+            ("cmd", lastCommand?.name ?? "NULL"), ("user", user.text), ("redir", String(redirectionNumber)),
             ("resp", String(version)),
         ]
         return fields.map { "\($0)=\($1)" }.joined(separator: " ")

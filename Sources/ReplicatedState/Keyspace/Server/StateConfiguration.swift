@@ -31,9 +31,10 @@ package struct StateConfiguration: Sendable {
     /// Whether DEBUG is there, for tests.
     package var allowsDebug = false
     package var keyspace = KeyspaceSettings()
+    package var system = StateSystem()
     /// The port that INFO tells.
     package var port: UInt16 = 6379
-    /// Settings that are remembered and told, and change nothing.
+    /// Settings that are kept as their text. Most change nothing.
     var remembered: [(name: String, value: ByteString)] = StateConfiguration.defaults
 
     package init() {}

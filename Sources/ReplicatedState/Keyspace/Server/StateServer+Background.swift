@@ -51,7 +51,8 @@ extension StateServer {
             command.group == .scripting && flags.contains(.movableKeys) || command.name == "debug"
             || command.name == "randomkey"
         let writes =
-            mayTouchAny || flags.contains(.write) || flags.isSuperset(of: [.readonly, .mayReplicate])
+            mayTouchAny || !flags.isDisjoint(with: [.write, .writesCatalog])
+            || flags.isSuperset(of: [.readonly, .mayReplicate])
         guard writes || flags.contains(.readonly) else { return false }
         if writes, keyspace.large.holdsWriters { return true }
         guard keyspace.large.locksKeys else { return false }

@@ -53,8 +53,14 @@ extension StateServer {
     }
 
     private func description(of client: StateClient) -> String {
-        let unread = client === current ? parser.pendingBytes : client.parser.pendingBytes
-        return client.description(now: now, unread: unread)
+        guard client === current else {
+            return client.description(now: now, unread: client.parser.pendingBytes)
+        }
+        // The request that asks is still in the buffer.
+        var request = RESPWriter()
+        request.array(keyspace.arguments.count)
+        for word in keyspace.arguments { request.bulk(word) }
+        return client.description(now: now, unread: parser.pendingBytes + request.bytes.count)
     }
 
     private func clientKind(_ word: ByteString) throws(CommandError) -> (StateClient) -> Bool {
@@ -107,7 +113,10 @@ extension StateServer {
         let origin = current
         enter(client)
         if isError {
-            keyspace.reply.error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
+            let text: ByteString = "UNBLOCKED client unblocked via CLIENT UNBLOCK"
+            noteError(text)
+            if let command = client.lastCommand { statistics.calls[command.number].failed += 1 }
+            keyspace.reply.error(text)
         } else {
             keyspace.reply.nullArray()
         }
@@ -122,6 +131,7 @@ extension StateServer {
         var id: UInt64?
         var address: ByteString?
         var localAddress: ByteString?
+        var user: ByteString?
         var kind: ((StateClient) -> Bool)?
         var skipsOwn = true
 
@@ -129,6 +139,7 @@ extension StateServer {
             if let id, client.id.number != id { return false }
             if let address, address != ByteString(client.address) { return false }
             if let localAddress, localAddress != ByteString(client.localAddress) { return false }
+            if let user, user != client.user { return false }
             return kind?(client) ?? true
         }
     }
@@ -174,7 +185,8 @@ extension StateServer {
             } else if word.isWord("laddr") {
                 filter.localAddress = value
             } else if word.isWord("user") {
-                guard value == "default" else { throw CommandError("No such user '", value, "'") }
+                guard user(value) != nil else { throw CommandError("No such user '", value, "'") }
+                filter.user = value
             } else if word.isWord("skipme") {
                 guard value.isWord("yes") || value.isWord("no") else { throw .syntax }
                 filter.skipsOwn = value.isWord("yes")

@@ -13,6 +13,7 @@ extension StateServer {
         unblock(client)
         unwatch(client)
         stopTracking(client)
+        stopMonitor(client)
         client.transaction = nil
         for channel in client.channels { removeSubscriber(client, from: channel, isPattern: false) }
         for pattern in client.patterns { removeSubscriber(client, from: pattern, isPattern: true) }

@@ -15,18 +15,8 @@ extension StateServer {
         let names = Array(keyspace.arguments[2...])
         keyspace.reply.array(names.count)
         for name in names {
-            if let command = named(name) { describe(command) } else { keyspace.reply.nullArray() }
+            if let command = table.named(name) { describe(command) } else { keyspace.reply.nullArray() }
         }
-    }
-
-    /// `get`, or `config|get`.
-    private func named(_ name: ByteString) -> Command? {
-        let parts = name.bytes.split(separator: UInt8(ascii: "|"), omittingEmptySubsequences: false)
-        guard let first = parts.first, let command = table.command(ByteString(Array(first))) else {
-            return nil
-        }
-        guard parts.count > 1 else { return command }
-        return parts.count == 2 ? command.subcommand(ByteString(Array(parts[1]))) : nil
     }
 
     private mutating func describe(_ command: Command) {
@@ -57,7 +47,7 @@ extension StateServer {
         for word in words { keyspace.reply.bulk(word) }
     }
 
-    private mutating func writeMap(_ fields: [(String, Int)]) {
+    mutating func writeMap(_ fields: [(String, Int)]) {
         keyspace.reply.map(fields.count)
         for (name, value) in fields {
             keyspace.reply.bulk(name)
@@ -95,7 +85,7 @@ extension StateServer {
 
     mutating func documentCommands() {
         let names = keyspace.arguments.dropFirst(2)
-        let chosen = names.isEmpty ? table.commands : names.compactMap { named($0) }
+        let chosen = names.isEmpty ? table.commands : names.compactMap { table.named($0) }
         keyspace.reply.map(chosen.count)
         for command in chosen { document(command) }
     }
@@ -147,7 +137,7 @@ extension StateServer {
 
     mutating func listCommands() throws(CommandError) {
         let arguments = keyspace.arguments
-        var names = table.commands.flatMap { [$0.name] + $0.subcommands.map(\.name) }
+        var names = table.numbered.map(\.name)
         if arguments.count > 2 {
             guard arguments.count == 5, arguments[2].isWord("filterby") else { throw .syntax }
             let value = arguments[4]
@@ -156,7 +146,7 @@ extension StateServer {
                 names = names.filter { pattern.matches(Array($0.utf8), ignoringCase: true) }
             } else if arguments[3].isWord("aclcat") {
                 names = names.filter { name in
-                    named(ByteString(name))?.categories.split(separator: " ").contains {
+                    table.named(ByteString(name))?.categories.split(separator: " ").contains {
                         ByteString($0) == value.lowercased
                     } ?? false
                 }
@@ -184,7 +174,7 @@ extension StateServer {
 
 extension Command {
     /// What this call of SET or BITFIELD does with its key, which depends on its words.
-    fileprivate func flags(of arguments: ContiguousArray<ByteString>) -> [Substring] {
+    func flags(of arguments: ContiguousArray<ByteString>) -> [Substring] {
         let words = arguments.dropFirst(name == "set" ? 3 : 2)
         let writes = name == "set" || words.contains { $0.isWord("set") || $0.isWord("incrby") }
         let reads = name != "set" || words.contains { $0.isWord("get") }

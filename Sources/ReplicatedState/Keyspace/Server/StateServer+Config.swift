@@ -3,8 +3,11 @@
 import Primitives
 
 extension StateConfiguration {
-    /// What programs ask for, or set to what it is. It is told again and changes nothing here.
+    /// What programs ask for, or set to what it is. Those in `effective` change something; the others are only told again.
     static let defaults: [(name: String, value: ByteString)] = [
+        ("acl-pubsub-default", "resetchannels"), ("acllog-max-len", "128"), ("bind", "state.mesh"),
+        ("busy-reply-threshold", "5000"), ("daemonize", "no"), ("maxmemory-clients", "0"), ("replicaof", ""),
+        ("slaveof", ""),
         ("active-expire-effort", "1"), ("activedefrag", "no"), ("activerehashing", "yes"),
         ("appendfsync", "everysec"), ("appendonly", "no"), ("client-query-buffer-limit", "1073741824"),
         ("databases", "16"), ("hz", "10"), ("latency-tracking", "no"), ("latency-monitor-threshold", "0"),
@@ -22,7 +25,15 @@ extension StateConfiguration {
     /// Remembered settings whose other values would be a promise that isn't kept.
     static let fixed = [
         "databases", "appendonly", "appendfsync", "maxmemory-policy", "save",
-        "activedefrag", "min-replicas-to-write", "timeout",
+        "activedefrag", "min-replicas-to-write", "acl-pubsub-default", "maxmemory-clients",
+    ]
+    /// Those that redis-server takes at its start alone.
+    static let immutable = ["bind", "daemonize", "port", "replicaof", "slaveof"]
+    /// Those that are numbers and count, with their ranges.
+    static let effective: [String: ClosedRange<Int>] = [
+        "acllog-max-len": 0...Limits.stateLogEntriesMaximum, "latency-monitor-threshold": 0...Int.max,
+        "slowlog-log-slower-than": -1...Int.max, "slowlog-max-len": 0...Int.max,
+        "timeout": 0...Int(Int32.max),
     ]
 
     mutating func remember(_ name: String, _ value: ByteString) {
@@ -95,6 +106,7 @@ extension StateServer {
             (configuration, keyspace.settings) = before
             throw error
         }
+        settleGuards()
         keyspace.reply.ok()
     }
 
@@ -111,9 +123,19 @@ extension StateServer {
                 most: isLength ? configuration.keyspace.stringBytesMaximum : Int.max)
             return
         }
+        if let range = StateConfiguration.effective[name] {
+            let number = try number(value, label, least: range.lowerBound, most: range.upperBound)
+            return configuration.remember(name, ByteString(String(number)))
+        }
+        if StateConfiguration.immutable.contains(name) {
+            if settings.contains(where: { $0.name == name && $0.value == value }) { return }
+            throw refusal(label, " - can't set immutable config")
+        }
         switch name {
         case "maxmemory":
-            let bytes = try memory(value, label)
+            // 0 takes back an earlier CONFIG SET.
+            let asked = try memory(value, label)
+            let bytes = asked == 0 ? memoryGranted : asked
             guard memoryGranted == 0 || 1...memoryGranted ~= bytes else {
                 throw refusal(
                     label, " - the workload's config grants \(memoryGranted) bytes (`memory`), and no more")
@@ -126,7 +148,6 @@ extension StateServer {
             keyspace.settings.events = events
         case "maxclients": configuration.clientsMaximum = try number(value, label, least: 1)
         case "requirepass": configuration.password = value.count == 0 ? nil : value
-        case "port": throw refusal(label, " - can't set immutable config")
         default:
             guard let index = configuration.remembered.firstIndex(where: { $0.name == name }) else { return }
             let isSame = configuration.remembered[index].value.lowercased == value.lowercased

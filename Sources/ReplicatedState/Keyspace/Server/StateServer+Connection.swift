@@ -62,35 +62,6 @@ extension StateServer {
     /// The version of Redis whose commands and errors these are: clients choose by it what they send.
     static let redisVersion = "7.0.15"
 
-    mutating func authenticate() throws(CommandError) {
-        let arguments = keyspace.arguments
-        guard arguments.count <= 3 else { throw .syntax }
-        if arguments.count == 2, configuration.password == nil {
-            throw CommandError(
-                "AUTH <password> called without any password configured for the default user. Are you sure "
-                    + "your configuration is correct?")
-        }
-        try authenticate(arguments.count == 3 ? arguments[1] : "default", arguments[arguments.count - 1])
-        keyspace.reply.ok()
-    }
-
-    private mutating func authenticate(_ user: ByteString, _ password: ByteString) throws(CommandError) {
-        let isRight = configuration.password.map { StateServer.isSame($0, password) } ?? true
-        guard user == "default", isRight else {
-            throw CommandError(
-                coded: "WRONGPASS invalid username-password pair or user is disabled.")
-        }
-        current.isAuthenticated = true
-    }
-
-    /// Takes as long whatever the first difference is.
-    private static func isSame(_ a: ByteString, _ b: ByteString) -> Bool {
-        guard a.count == b.count else { return false }
-        return zip(a.bytes, b.bytes).reduce(0) { $0 | ($1.0 ^ $1.1) } == 0
-    }
-
-    mutating func whoAmI() { keyspace.reply.bulk("default") }
-
     // MARK: Small talk
 
     mutating func ping() throws(CommandError) {
@@ -123,13 +94,14 @@ extension StateServer {
         let client = current
         endTransaction(client)
         stopTracking(client)
+        stopMonitor(client)
         for channel in client.channels { removeSubscriber(client, from: channel, isPattern: false) }
         for pattern in client.patterns { removeSubscriber(client, from: pattern, isPattern: true) }
         (client.channels, client.patterns) = ([], [])
         (client.version, client.database, client.name) = (2, 0, .empty)
         client.replies = .all
         client.noEvict = false
-        client.isAuthenticated = configuration.password == nil
+        (client.user, client.hasSignedIn, client.isAuthenticated) = (AccessUser.defaultName, false, isOpen)
         keyspace.reply.version = 2
         keyspace.selected = 0
         keyspace.reply.simple("RESET")

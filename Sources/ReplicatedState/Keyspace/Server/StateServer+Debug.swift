@@ -11,13 +11,6 @@ extension StateServer {
             keyspace.reply.ok()
         } else if word.isWord("object"), arguments.count >= 3 {
             try describeObject(arguments[2])
-        } else if word.isWord("jmap") || word.isWord("quicklist-packed-threshold")
-            || word.isWord("reload") || word.isWord("loadaof") || word.isWord("listpack-entries")
-            || word.isWord("dict-resizing") || word.isWord("stringmatch-len")
-        {
-            keyspace.reply.ok()
-        } else if word.isWord("change-repl-id") {
-            keyspace.reply.ok()
         } else if word.isWord("sleep"), arguments.count == 3 {
             // The loop never sleeps; what a test wants of it is a while in which nothing runs.
             try sleep(arguments[2])

@@ -57,7 +57,7 @@ extension StateServer {
     /// Whether the request that came is to wait for those before it.
     mutating func postponeBehind() -> Bool {
         guard !current.postponed.isEmpty else { return false }
-        if let command = try? commandOfCall(), let way = way(of: command), command.name != "exec" {
+        if let command = try? commandOfCall(), let way = way(of: command), !goesAlone(command) {
             postpone(command, way)
         } else {
             // Whatever it is answered, errors too, comes after the others' answers.
@@ -67,10 +67,16 @@ extension StateServer {
         return true
     }
 
+    /// It changes the connection, so no other request goes to the group with it.
+    private func goesAlone(_ command: Command) -> Bool {
+        command.group == .transactions || command.group == .connection
+    }
+
     /// Nil: it is answered at once.
     mutating func way(of command: Command) -> PostponedCall.Way? {
         switch command.name {
-        case "watch": return .here
+        case "watch", "auth": return .here
+        case "hello": return keyspace.arguments.contains { $0.isWord("auth") } ? .here : nil
         case "exec":
             guard let transaction = current.transaction, !transaction.hasFailed, !current.isDisturbed else {
                 return nil
@@ -82,15 +88,15 @@ extension StateServer {
         case "eval", "evalsha": return knowsScript(named: command.name) ? .leader : nil
         default: break
         }
-        if command.flags.contains(.write), command.group != .scripting { return .leader }
-        return command.flags.contains(.readonly) ? .here : nil
+        if !command.flags.isDisjoint(with: [.write, .needsLeader, .writesCatalog]) { return .leader }
+        return command.flags.isDisjoint(with: [.readonly, .readsCatalog]) ? nil : .here
     }
 
     mutating func postpone(_ command: Command, _ way: PostponedCall.Way) {
         let client = current
         var call = PostponedCall(words: keyspace.arguments, way: way)
         call.isSilent = client.replies == .none || client.replies == .allButThis
-        call.isLast = command.flags.contains(.blocking) || command.name == "exec" || command.name == "watch"
+        call.isLast = command.flags.contains(.blocking) || goesAlone(command)
         client.isStalled = call.isLast || client.postponed.count >= Limits.groupCallsMaximum
         client.postponed.append(call)
         if case .nothing = client.asking { list(client) }
@@ -105,7 +111,7 @@ extension StateServer {
     private mutating func knowsScript(named name: String) -> Bool {
         if name == "evalsha" { return scripts[keyspace.arguments[1]] != nil }
         let script = keyspace.arguments[1]
-        let digest = SHA1.hexadecimal(script.bytes)
+        let digest = ScriptCache.digest(script)
         if scripts[digest] != nil { return true }
         guard (try? ScriptHeader(script)) != nil, hooks.scriptEngine?.problem(of: script) == nil,
             scripts.count < Limits.stateScriptsMaximum
@@ -160,7 +166,7 @@ extension StateServer {
                 calls.calls.append(.init(words: spoken(call.words)))
             }
         }
-        return .calls(client.id, calls)
+        return .calls(client.id, isGuarded ? signed(calls, by: client) : calls)
     }
 
     /// Gives a client the leader's answer; see `answer`.
@@ -171,10 +177,12 @@ extension StateServer {
         enter(client)
         for (call, reply) in zip(client.postponed, answer.replies) {
             if !call.isSilent { keyspace.reply.bytes += reply }
+            if isGuarded { noteAnswer(reply, to: call.words) }
             if call.words[0].isWord("exec") { endTransaction(client) }
         }
         client.database = answer.database
         keyspace.selected = answer.database
+        if isGuarded { tellMonitors() }
         client.postponed.removeFirst(expected)
         client.asking = .nothing
         if let waiting = answer.waiting {
@@ -244,7 +252,7 @@ extension StateServer {
             client.postponed += rest
             if case .listed = client.asking { return }
         }
-        client.isStalled = false
+        client.isStalled = client.heldCall != nil
         woken.append(client.id)
     }
 
@@ -283,6 +291,7 @@ extension StateServer {
         _ asked: GroupCalls, now: Now, isDisturbed: ([ByteString]) -> Bool
     ) -> GroupAnswer {
         setTime(now)
+        let asked = signIn(asked)
         keyspace.ends = keyspace.now
         keyspace.shareEvents()
         defer { keyspace.ends = .min }
@@ -342,7 +351,7 @@ extension StateServer {
     /// It would change the connection, which isn't here.
     private func isOfConnection(_ command: Command) -> Bool {
         guard command.group == .connection || command.group == .pubsub else { return false }
-        return !["select", "ping", "echo", "publish"].contains(command.name)
+        return !["select", "ping", "echo", "publish", "spublish"].contains(command.name)
     }
 
     /// Keys whose time has come, which nobody else takes away.

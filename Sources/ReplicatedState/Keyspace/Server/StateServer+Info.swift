@@ -6,10 +6,11 @@ extension StateServer {
     mutating func info() {
         var asked = keyspace.arguments.dropFirst().map { $0.lowercased.text }
         if asked.isEmpty { asked = ["default"] }
-        let everything = asked.contains { ["all", "everything", "default"].contains($0) }
+        let isAll = asked.contains("all") || asked.contains("everything")
+        let isDefault = asked.contains("default")
         var text = ""
         func section(_ name: String, _ heading: String, _ fields: [(String, String)]) {
-            guard everything || asked.contains(name) else { return }
+            guard isAll || isDefault && name != "commandstats" || asked.contains(name) else { return }
             if !text.isEmpty { text += "\r\n" }
             text += "# \(heading)\r\n"
             for (key, value) in fields { text += "\(key):\(value)\r\n" }
@@ -25,12 +26,40 @@ extension StateServer {
                 ("aof_enabled", "0"), ("aof_rewrite_in_progress", "0"),
             ])
         section("stats", "Stats", statisticFields)
-        section("replication", "Replication", [("role", "master"), ("connected_slaves", "0")])
+        section(
+            "replication", "Replication",
+            [("role", "master"), ("connected_slaves", "0"), ("master_repl_offset", "0")])
+        section("cpu", "CPU", processorFields)
+        section("modules", "Modules", [])
+        section("commandstats", "Commandstats", commandFields)
+        section(
+            "errorstats", "Errorstats",
+            statistics.errorCodes.keys.sorted().map {
+                ("errorstat_" + $0, "count=\(statistics.errorCodes[$0] ?? 0)")
+            })
         for extra in hooks.sections { section(extra.name, extra.heading, extra.fields()) }
         section("state", "State", stateFields)
         section("cluster", "Cluster", [("cluster_enabled", "0")])
         section("keyspace", "Keyspace", keyspaceFields)
         keyspace.reply.verbatim(Array(text.utf8))
+    }
+
+    /// MEMORY STATS: the figures of INFO, by its names.
+    mutating func describeMemory() {
+        let figures = Dictionary(uniqueKeysWithValues: memoryFields)
+        let names: [(String, String)] = [
+            ("total.allocated", "used_memory"), ("replication.backlog", "mem_replication_backlog"),
+            ("clients.normal", "mem_clients_normal"), ("overhead.total", "used_memory_overhead"),
+            ("dataset.bytes", "used_memory_dataset"),
+        ]
+        var fields: [(String, Int)] = names.map { ($0.0, Int(figures[$0.1] ?? "") ?? 0) }
+        fields.append(("keys.count", keyspace.databases.reduce(0) { $0 + $1.items.count }))
+        writeMap(fields)
+    }
+
+    mutating func tellVersion() {
+        keyspace.reply.verbatim(
+            Array("mesh, with the commands of Redis ver. \(StateServer.redisVersion)\n".utf8))
     }
 
     private var serverFields: [(String, String)] {
@@ -46,7 +75,7 @@ extension StateServer {
 
     private var clientFields: [(String, String)] {
         // A count depends on no order.
-        let blocked = clients.values.reduce(0) { $0 + ($1.blocked == nil ? 0 : 1) }
+        let blocked = clients.values.reduce(0) { $0 + ($1.blocked == nil && $1.heldCall == nil ? 0 : 1) }
         return [
             ("connected_clients", String(clients.count)), ("cluster_connections", "0"),
             ("maxclients", String(configuration.clientsMaximum)), ("blocked_clients", String(blocked)),
@@ -64,12 +93,39 @@ extension StateServer {
             ("expired_keys", String(keyspace.statistics.expired)), ("evicted_keys", "0"),
             ("keyspace_hits", String(keyspace.statistics.hits)),
             ("keyspace_misses", String(keyspace.statistics.misses)),
-            ("pubsub_channels", String(channels.count)), ("pubsub_patterns", String(patterns.count)),
+            ("pubsub_channels", String(channelNames(isShard: false).count)),
+            ("pubsubshard_channels", String(channelNames(isShard: true).count)),
+            ("pubsub_patterns", String(patterns.count)),
             ("tracking_total_keys", String(tracking.keyCount)),
             ("tracking_total_items", String(tracking.itemCount)),
             ("tracking_total_prefixes", String(tracking.prefixCount)),
             ("total_error_replies", String(statistics.errors)),
         ]
+    }
+
+    private var processorFields: [(String, String)] {
+        guard let time = configuration.system.processorTime?() else { return [] }
+        return [
+            ("used_cpu_sys", Self.decimal(time.system, 1_000_000)),
+            ("used_cpu_user", Self.decimal(time.user, 1_000_000)),
+        ]
+    }
+
+    private var commandFields: [(String, String)] {
+        zip(table.numbered, statistics.calls).compactMap { command, counts in
+            guard counts.calls + counts.rejected > 0 else { return nil }
+            let each = Self.decimal(Int(counts.nanoseconds / 10) / max(counts.calls, 1), 100)
+            return (
+                "cmdstat_" + command.name,
+                "calls=\(counts.calls),usec=\(counts.nanoseconds / 1000),usec_per_call=\(each),"
+                    + "rejected_calls=\(counts.rejected),failed_calls=\(counts.failed)"
+            )
+        }
+    }
+
+    /// So many parts of a power of ten.
+    private static func decimal(_ parts: Int, _ whole: Int) -> String {
+        "\(parts / whole)." + String(parts % whole + whole).dropFirst()
     }
 
     private var stateFields: [(String, String)] {

@@ -2,12 +2,27 @@
 
 import Primitives
 
+/// The channels of SSUBSCRIBE and SPUBLISH. There are no shards, so they are ordinary channels behind a marker, which no
+/// pattern matches.
+enum Shard {
+    private static let marker = Array("\0mesh-shard:".utf8)
+
+    static func channel(_ name: ByteString, _ isShard: Bool) -> ByteString {
+        isShard ? ByteString(marker + name.bytes) : name
+    }
+
+    /// Nil: it is an ordinary channel.
+    static func name(of channel: ByteString) -> ByteString? {
+        channel.bytes.starts(with: marker) ? ByteString(Array(channel.bytes[marker.count...])) : nil
+    }
+}
+
 extension StateServer {
     // MARK: Subscribing
 
-    mutating func subscribe(isPattern: Bool) throws(CommandError) {
+    mutating func subscribe(isPattern: Bool, isShard: Bool = false) throws(CommandError) {
         for place in 1..<keyspace.arguments.count {
-            let name = keyspace.arguments[place]
+            let name = Shard.channel(keyspace.arguments[place], isShard)
             let has = isPattern ? current.patterns.contains(name) : current.channels.contains(name)
             if !has {
                 guard current.subscriptions < Limits.stateSubscriptionsMaximum else {
@@ -17,15 +32,19 @@ extension StateServer {
                 if isPattern { current.patterns.append(name) } else { current.channels.append(name) }
                 addSubscriber(current.id, to: name, isPattern: isPattern)
             }
-            confirm(isPattern ? "psubscribe" : "subscribe", name)
+            confirm(isPattern ? "psubscribe" : isShard ? "ssubscribe" : "subscribe", name, isShard)
         }
     }
 
-    mutating func unsubscribe(isPattern: Bool) {
-        var names = Array(keyspace.arguments.dropFirst())
-        if names.isEmpty { names = isPattern ? current.patterns : current.channels }
-        let kind = isPattern ? "punsubscribe" : "unsubscribe"
-        if names.isEmpty { return confirm(kind, nil) }
+    mutating func unsubscribe(isPattern: Bool, isShard: Bool = false) {
+        var names = keyspace.arguments.dropFirst().map { Shard.channel($0, isShard) }
+        if names.isEmpty {
+            names =
+                isPattern
+                ? current.patterns : current.channels.filter { (Shard.name(of: $0) != nil) == isShard }
+        }
+        let kind = isPattern ? "punsubscribe" : isShard ? "sunsubscribe" : "unsubscribe"
+        if names.isEmpty { return confirm(kind, nil, isShard) }
         for name in names {
             removeSubscriber(current, from: name, isPattern: isPattern)
             if isPattern {
@@ -33,15 +52,16 @@ extension StateServer {
             } else {
                 current.channels.removeAll { $0 == name }
             }
-            confirm(kind, name)
+            confirm(kind, name, isShard)
         }
     }
 
-    private mutating func confirm(_ kind: String, _ name: ByteString?) {
+    private mutating func confirm(_ kind: String, _ name: ByteString?, _ isShard: Bool) {
         keyspace.reply.push(3)
         keyspace.reply.bulk(kind)
-        if let name { keyspace.reply.bulk(name) } else { keyspace.reply.null() }
-        keyspace.reply.integer(current.subscriptions)
+        if let name { keyspace.reply.bulk(Shard.name(of: name) ?? name) } else { keyspace.reply.null() }
+        keyspace.reply.integer(
+            isShard ? current.shardChannels : current.subscriptions - current.shardChannels)
     }
 
     private mutating func addSubscriber(_ id: ClientID, to name: ByteString, isPattern: Bool) {
@@ -65,8 +85,8 @@ extension StateServer {
 
     // MARK: Publishing
 
-    mutating func publish() {
-        let (channel, message) = (keyspace.arguments[1], keyspace.arguments[2])
+    mutating func publish(isShard: Bool = false) {
+        let (channel, message) = (Shard.channel(keyspace.arguments[1], isShard), keyspace.arguments[2])
         let count = publish(message, to: channel)
         keyspace.reply.integer(count)
         hooks.published(channel, message)
@@ -76,11 +96,12 @@ extension StateServer {
     @discardableResult
     package mutating func publish(_ message: ByteString, to channel: ByteString) -> Int {
         var count = 0
+        let shard = Shard.name(of: channel)
         for id in channels[channel] ?? [] {
-            deliver(to: id, [("message", channel), ("", message)])
+            deliver(to: id, [(shard == nil ? "message" : "smessage", shard ?? channel), ("", message)])
             count += 1
         }
-        for index in 0..<patterns.count {
+        for index in 0..<patterns.count where shard == nil {
             let pattern = patterns[index].key
             guard GlobPattern(pattern).matches(channel) else { continue }
             for id in patterns[index].value {
@@ -145,23 +166,22 @@ extension StateServer {
 
     // MARK: PUBSUB
 
-    mutating func listChannels() {
+    mutating func listChannels(isShard: Bool = false) {
         let pattern = keyspace.arguments.count > 2 ? GlobPattern(keyspace.arguments[2]) : nil
-        var names: [ByteString] = []
-        for index in 0..<channels.count where pattern?.matches(channels[index].key) ?? true {
-            names.append(channels[index].key)
-        }
-        keyspace.reply.array(names.count)
-        for name in names { keyspace.reply.bulk(name) }
+        write(channelNames(isShard: isShard).filter { pattern?.matches($0) ?? true })
     }
 
-    mutating func countSubscribers() {
+    func channelNames(isShard: Bool) -> [ByteString] {
+        isShard ? channels.keys.compactMap(Shard.name) : channels.keys.filter { Shard.name(of: $0) == nil }
+    }
+
+    mutating func countSubscribers(isShard: Bool = false) {
         // Pairs, and no map in RESP3 either.
         keyspace.reply.array(2 * (keyspace.arguments.count - 2))
         for place in 2..<max(keyspace.arguments.count, 2) {
             let name = keyspace.arguments[place]
             keyspace.reply.bulk(name)
-            keyspace.reply.integer(channels[name]?.count ?? 0)
+            keyspace.reply.integer(channels[Shard.channel(name, isShard)]?.count ?? 0)
         }
     }
 

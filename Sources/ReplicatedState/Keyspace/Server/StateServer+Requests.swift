@@ -27,7 +27,7 @@ extension StateServer {
 
     /// Runs a connection's requests until there are no more, or it has to wait.
     mutating func work(_ client: StateClient) {
-        if client.isStalled { return }
+        if client.isStalled, !resume(client) { return }
         enter(client)
         swap(&parser, &client.parser)
         defer {
@@ -86,6 +86,7 @@ extension StateServer {
         // It ends, since who is woken again has used up some of what it had sent.
         while !woken.isEmpty {
             let id = woken.removeFirst()
+            tick = configuration.system.clock()
             if let client = clients[id] { work(client) }
         }
         enter(nobody)
@@ -94,6 +95,7 @@ extension StateServer {
 
     /// One request, whose words are the keyspace's arguments.
     mutating func run(_ client: StateClient) {
+        if isGuarded, holds(client) { return }
         statistics.commands &+= 1
         let start = keyspace.reply.bytes.count
         let mode = client.replies
@@ -107,6 +109,7 @@ extension StateServer {
         if !keyspace.ready.isEmpty { serveReady() }
         if !keyspace.events.isEmpty { publishEvents() }
         if keyspace.isTracked { finishTracking(client) }
+        if isGuarded { tellMonitors() }
     }
 
     /// What was written since `start` isn't the whole of a reply: an error stands for it.
@@ -141,7 +144,6 @@ extension StateServer {
             command = try commandOfCall()
             try admit(command)
         } catch {
-            statistics.errors &+= 1
             return speaksHTTP ? refuseHTTP() : refuse(error)
         }
         if current.isInTransaction, !Self.runsInTransaction(command) { return queue(command) }
@@ -167,6 +169,7 @@ extension StateServer {
     /// The command isn't run; a transaction that it belongs to won't be either.
     private mutating func refuse(_ error: CommandError) {
         guard keyspace.arguments[0].isWord("exec") else {
+            noteRejection(error.text)
             current.transaction?.hasFailed = true
             return keyspace.reply.error(error.text)
         }
@@ -175,6 +178,7 @@ extension StateServer {
         let reason =
             error.text.bytes.starts(with: prefix) ? error.text.bytes.dropFirst(4) : error.text.bytes[...]
         let text = Array("EXECABORT Transaction discarded because of: ".utf8) + reason
+        noteRejection(ByteString(text))
         keyspace.reply.error(ByteString(text))
     }
 
@@ -222,6 +226,7 @@ extension StateServer {
         if current.isInTransaction, command.flags.contains(.noMulti) {
             throw CommandError("Command not allowed inside a transaction")
         }
+        if isGuarded { try admitToUser(command) }
         if command.flags.contains(.protected), !configuration.allowsDebug {
             throw CommandError(
                 "DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can "
@@ -240,9 +245,11 @@ extension StateServer {
 
     private mutating func admitToFullDisk(_ command: Command) throws(CommandError) {
         guard let writeRefusal else { return }
-        var mayWrite = command.flags.contains(.write)
+        var mayWrite = !command.flags.isDisjoint(with: [.write, .writesCatalog])
         if command.name == "exec", let transaction = current.transaction {
-            mayWrite = transaction.calls.contains { $0.command.flags.contains(.write) }
+            mayWrite = transaction.calls.contains {
+                !$0.command.flags.isDisjoint(with: [.write, .writesCatalog])
+            }
         }
         if mayWrite { throw CommandError(coded: writeRefusal) }
     }
@@ -283,6 +290,7 @@ extension StateServer {
     private static func runsWhileSubscribed(_ command: Command) -> Bool {
         switch command.name {
         case "ping", "subscribe", "unsubscribe", "psubscribe", "punsubscribe", "quit", "reset": true
+        case "ssubscribe", "sunsubscribe": true
         default: false
         }
     }
@@ -299,6 +307,7 @@ extension StateServer {
         // Mostly it is the same as before, and then no reference is counted.
         if keyspace.command !== command { keyspace.command = command }
         if current.lastCommand !== command { current.lastCommand = command }
+        let start = tick
         do throws(CommandError) {
             switch command.run {
             case .data(let body): try body(&keyspace)
@@ -306,9 +315,11 @@ extension StateServer {
             case .container: throw .arity(command.name)
             }
         } catch {
-            statistics.errors &+= 1
+            noteError(error.text)
+            statistics.calls[command.number].failed += 1
             keyspace.reply.error(error.text)
         }
+        noteCall(command, since: start)
         if keyspace.isTracked { track(command) }
         if keyspace.wait != nil { block() }
     }

@@ -7,12 +7,27 @@ package protocol ScriptEngine: AnyObject {
     /// nil: the script can be run; else why not, as Redis would say it, without its code.
     func problem(of script: ByteString) -> String?
 
+    /// Runs the code of a library, which registers its functions.
+    func load(_ library: ByteString, code: ByteString) -> LibraryLoading
+
     /// Runs a script. `call` runs one command for it and returns its reply as RESP of the version that the script
     /// has chosen. What is returned is the reply to the client, as RESP of `version`.
     func run(
-        _ script: ByteString, keys: [ByteString], arguments: [ByteString], version: UInt8,
+        _ script: Script, keys: [ByteString], arguments: [ByteString], version: UInt8,
         call: (ContiguousArray<ByteString>, _ version: UInt8) -> [UInt8]
     ) -> [UInt8]
+}
+
+package enum Script {
+    case text(ByteString)
+    case function(ByteString, library: ByteString, code: ByteString)
+}
+
+package enum LibraryLoading {
+    /// Three words for each function: its name, its description behind a `=` or nothing, and its flags with commas.
+    case registered([ByteString])
+    /// Why not, as Redis would say it, without its code.
+    case refused(String)
 }
 
 /// Scripts by the SHA-1 of their text.
@@ -21,6 +36,8 @@ package struct ScriptCache {
 
     init(hash: SeededHash) { scripts = HashTable(hash: hash) }
 
+    static func digest(_ script: ByteString) -> ByteString { ByteString(SHA.sha1(script.bytes).hex) }
+
     var count: Int { scripts.count }
     subscript(digest: ByteString) -> ByteString? { scripts[digest.lowercased] }
     mutating func add(_ script: ByteString, _ digest: ByteString) { scripts.set(digest, script) }
@@ -28,7 +45,7 @@ package struct ScriptCache {
 }
 
 extension StateServer {
-    private func engine() throws(CommandError) -> any ScriptEngine {
+    func engine() throws(CommandError) -> any ScriptEngine {
         guard let engine = hooks.scriptEngine else {
             throw CommandError("this server runs no scripts")
         }
@@ -38,13 +55,13 @@ extension StateServer {
     mutating func evaluate(isReadOnly: Bool) throws(CommandError) {
         let engine = try engine()
         let script = keyspace.arguments[1]
-        let digest = SHA1.hexadecimal(script.bytes)
+        let digest = ScriptCache.digest(script)
         if scripts[digest] == nil {
             _ = try ScriptHeader(script)
             if let problem = engine.problem(of: script) { throw CommandError(problem) }
             try keep(script, digest)
         }
-        try run(script, engine, isReadOnly)
+        try run(.text(script), ScriptHeader(script), engine, isReadOnly)
     }
 
     mutating func evaluateKept(isReadOnly: Bool) throws(CommandError) {
@@ -52,7 +69,7 @@ extension StateServer {
         guard let script = scripts[keyspace.arguments[1]] else {
             throw CommandError(coded: "NOSCRIPT No matching script. Please use EVAL.")
         }
-        try run(script, engine, isReadOnly)
+        try run(.text(script), ScriptHeader(script), engine, isReadOnly)
     }
 
     private mutating func keep(_ script: ByteString, _ digest: ByteString) throws(CommandError) {
@@ -62,8 +79,8 @@ extension StateServer {
         scripts.add(script, digest)
     }
 
-    private mutating func run(
-        _ script: ByteString, _ engine: any ScriptEngine, _ isReadOnly: Bool
+    mutating func run(
+        _ script: Script, _ header: ScriptHeader, _ engine: any ScriptEngine, _ isReadOnly: Bool
     ) throws(CommandError) {
         let arguments = keyspace.arguments
         let count = try keyspace.integer(2)
@@ -73,7 +90,10 @@ extension StateServer {
         guard count >= 0 else { throw CommandError("Number of keys can't be negative") }
         let keys = Array(arguments[3..<3 + Int(count)])
         let rest = Array(arguments[(3 + Int(count))...])
-        let scriptRun = try admit(ScriptHeader(script), isReadOnly)
+        let scriptRun = try admit(header, isReadOnly)
+        let command = keyspace.command
+        administration.scriptKeys = keys
+        if isGuarded, let command { show(command, arguments) }
         let (version, mayWait, database) = (keyspace.reply.version, keyspace.mayWait, keyspace.selected)
         (keyspace.mayWait, keyspace.isInScript) = (false, true)
         let reply = engine.run(script, keys: keys, arguments: rest, version: version) { words, version in
@@ -85,6 +105,13 @@ extension StateServer {
         keyspace.selected = database
         current.database = database
         keyspace.reply.bytes.append(contentsOf: reply)
+        keyspace.arguments = arguments
+        defer { (administration.scriptError, administration.scriptKeys) = (nil, []) }
+        guard reply.first == UInt8(ascii: "-"), let command else { return }
+        statistics.calls[command.number].failed += 1
+        // An error that it only passes on is counted once.
+        let isCounted = administration.scriptError.map { reply.dropFirst().starts(with: $0.bytes) } ?? false
+        if !isCounted { noteError(ByteString(Array(reply.dropFirst()))) }
     }
 
     /// Whether a script with this header may begin now.
@@ -115,6 +142,9 @@ extension StateServer {
         guard !words.isEmpty else {
             return Array("-ERR Please specify at least one argument for this redis lib call\r\n".utf8)
         }
+        if words[0] == "redis.acl_check_cmd", words.count > 1 {
+            return checkForScript(ContiguousArray(words[1...]))
+        }
         var kept = RESPWriter()
         kept.version = version
         kept.bytesMaximum = Limits.stateScriptReplyBytesMaximum
@@ -137,14 +167,28 @@ extension StateServer {
                     "\(command.name.uppercased()) is not available under `consistency: "
                         + "\(configuration.consistency.rawValue)`")
             }
+            if isGuarded { try admitToUser(command) }
             try admit(command, scriptRun)
+            tick = configuration.system.clock()
             call(command)
             if keyspace.reply.isTooLong { refuseReply(from: 0) }
         } catch {
+            noteRejection(error.text)
             keyspace.reply.error(error.text)
         }
         swap(&kept, &keyspace.reply)
         return kept.bytes
+    }
+
+    /// Whether the script's user may make this call.
+    private func checkForScript(_ words: ContiguousArray<ByteString>) -> [UInt8] {
+        guard let command = table.command(calledBy: words) else {
+            return Array("-ERR Invalid command passed to redis.acl_check_cmd()\r\n".utf8)
+        }
+        guard command.allowsCount(words.count) else {
+            return Array("-ERR Wrong number of args for redis.acl_check_cmd()\r\n".utf8)
+        }
+        return Array((denial(of: command, words) == nil ? ":1\r\n" : ":0\r\n").utf8)
     }
 
     private func admit(_ command: Command, _ scriptRun: ScriptRun) throws(CommandError) {
@@ -161,7 +205,7 @@ extension StateServer {
         let script = keyspace.arguments[2]
         _ = try ScriptHeader(script)
         if let problem = try engine().problem(of: script) { throw CommandError(problem) }
-        let digest = SHA1.hexadecimal(script.bytes)
+        let digest = ScriptCache.digest(script)
         try keep(script, digest)
         keyspace.reply.bulk(digest)
     }
@@ -186,45 +230,5 @@ extension StateServer {
     /// A script is over before the next command is read.
     mutating func killScript() throws(CommandError) {
         throw CommandError(coded: "NOTBUSY No scripts in execution right now.")
-    }
-}
-
-/// FIPS 180-4: the name of a script, no protection of anything.
-enum SHA1 {
-    static func hexadecimal(_ message: [UInt8]) -> ByteString {
-        let digits = Array("0123456789abcdef".utf8)
-        return ByteString(digest(message).flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] })
-    }
-
-    private static func digest(_ message: [UInt8]) -> [UInt8] {
-        var h: [UInt32] = [0x6745_2301, 0xEFCD_AB89, 0x98BA_DCFE, 0x1032_5476, 0xC3D2_E1F0]
-        var bytes = message + [0x80]
-        while bytes.count % 64 != 56 { bytes.append(0) }
-        let bits = UInt64(message.count) * 8
-        bytes += stride(from: 56, through: 0, by: -8).map { UInt8(truncatingIfNeeded: bits >> UInt64($0)) }
-        for block in stride(from: 0, to: bytes.count, by: 64) {
-            var w = (0..<16).map { word in
-                (0..<4).reduce(UInt32(0)) { $0 << 8 | UInt32(bytes[block + word * 4 + $1]) }
-            }
-            for t in 16..<80 { w.append(rotated(w[t - 3] ^ w[t - 8] ^ w[t - 14] ^ w[t - 16], 1)) }
-            var (a, b, c, d, e) = (h[0], h[1], h[2], h[3], h[4])
-            for t in 0..<80 {
-                let (f, k): (UInt32, UInt32) =
-                    switch t {
-                    case ..<20: (b & c | ~b & d, 0x5A82_7999)
-                    case ..<40: (b ^ c ^ d, 0x6ED9_EBA1)
-                    case ..<60: (b & c | b & d | c & d, 0x8F1B_BCDC)
-                    default: (b ^ c ^ d, 0xCA62_C1D6)
-                    }
-                let next = rotated(a, 5) &+ f &+ e &+ k &+ w[t]
-                (e, d, c, b, a) = (d, c, rotated(b, 30), a, next)
-            }
-            h = zip(h, [a, b, c, d, e]).map { $0 &+ $1 }
-        }
-        return h.flatMap { word in [24, 16, 8, 0].map { UInt8(truncatingIfNeeded: word >> UInt32($0)) } }
-    }
-
-    private static func rotated(_ word: UInt32, _ count: UInt32) -> UInt32 {
-        word << count | word >> (32 - count)
     }
 }

@@ -181,7 +181,10 @@ extension StateServer {
         guard let options = current.tracking, options.remembersReads, command.flags.contains(.readonly),
             command.group != .scripting
         else { return }
-        for key in keys(of: command) { tracking.note(current.id, reads: key) }
+        // A script that reads has read all keys that it declared, as in Redis 7.0.
+        for key in keys(of: command) + (keyspace.isInScript ? administration.scriptKeys : []) {
+            tracking.note(current.id, reads: key)
+        }
         while let key = tracking.overflow() {
             for id in tracking.takeReaders(of: key) { tell(id, of: key) }
         }
@@ -221,13 +224,16 @@ extension StateServer {
         }
     }
 
-    /// Those in broadcasting mode get all keys of a command in one message, as in Redis.
+    /// Those in broadcasting mode get all keys of a command in one message for each prefix, as in Redis.
     private mutating func tell(_ id: ClientID, of key: ByteString) {
-        if let place = broadcasts[id] {
-            if invalidations[place].keys?.last != key { invalidations[place].keys?.append(key) }
-            return
+        if let options = clients[id]?.tracking, options.isBroadcast {
+            let prefix = options.prefixes.first { key.bytes.starts(with: $0.bytes) } ?? .empty
+            if let place = broadcasts[id]?[prefix] {
+                if invalidations[place].keys?.last != key { invalidations[place].keys?.append(key) }
+                return
+            }
+            broadcasts[id, default: [:]][prefix] = invalidations.count
         }
-        if clients[id]?.tracking?.isBroadcast == true { broadcasts[id] = invalidations.count }
         invalidations.append(Invalidation(client: id, keys: [key]))
     }
 

@@ -49,11 +49,18 @@ extension StateServer {
         if isDisturbed { return keyspace.reply.nullArray() }
         keyspace.reply.array(transaction.calls.count)
         keyspace.mayWait = false
+        let own = keyspace.arguments
         for (command, arguments) in transaction.calls {
             keyspace.arguments = arguments
-            call(command)
+            do throws(CommandError) {
+                if isGuarded { try admitToUser(command, isInExec: true) }
+                call(command)
+            } catch {
+                noteRejection(error.text)
+                keyspace.reply.error(error.text)
+            }
         }
-        keyspace.mayWait = true
+        (keyspace.mayWait, keyspace.arguments) = (true, own)
     }
 
     mutating func watch() throws(CommandError) {

@@ -50,8 +50,8 @@ package struct StateServer: ~Copyable {
     /// Who is told of changed keys, and what is still to be said.
     var tracking: TrackingTable
     var invalidations: [Invalidation] = []
-    /// Where in it those in broadcasting mode stand.
-    var broadcasts: [ClientID: Int] = [:]
+    /// Where in it those in broadcasting mode stand, by their prefixes.
+    var broadcasts: [ClientID: [ByteString: Int]] = [:]
 
     /// When those who wait for a key give up.
     var timeouts = TimerQueue<ClientID, MonotonicTime>()
@@ -82,6 +82,15 @@ package struct StateServer: ~Copyable {
     /// The last entry of the group's log that the keyspace has, and the last that is committed.
     package var position: UInt64 = 0
     package var committed: UInt64 = .max
+
+    let administration = Administration()
+    /// There are users, monitors or a pause.
+    var isGuarded = false
+    /// The clock at the end of the last command, and the nanoseconds from which on a command isn't only counted.
+    var tick: UInt64 = 0
+    var observedSpan = UInt64.max
+    /// When a pause ends, or idle connections are looked for.
+    var alarm: MonotonicTime?
 
     var expiresActively = true
     var statistics = ServerStatistics()
@@ -121,9 +130,11 @@ package struct StateServer: ~Copyable {
                 ? memoryGranted / Limits.trackedKeysPart : Limits.trackedBytesMaximum)
         if isShared {
             keyspace.ends = .min
+            keyspace.catalog.isOrdered = true
             expiresActively = false
         }
         setTime(now)
+        settleGuards()
     }
 
     // MARK: Connections
@@ -139,7 +150,7 @@ package struct StateServer: ~Copyable {
         statistics.connections += 1
         let client = StateClient(
             id: ClientID(lastID), address: address, localAddress: localAddress, now: now,
-            isAuthenticated: configuration.password == nil)
+            isAuthenticated: isOpen)
         clients[client.id] = client
         return client.id
     }
@@ -179,7 +190,7 @@ package struct StateServer: ~Copyable {
     package var nextDeadline: MonotonicTime? {
         mutating get {
             if !woken.isEmpty || !askers.isEmpty || !waiting.isEmpty && !isHeld { return now.monotonic }
-            var next = timeouts.next
+            var next = MonotonicTime?.earlier(timeouts.next, alarm)
             if expiresActively, let expiry = keyspace.nextExpiry {
                 // A key is gone in the millisecond after its last.
                 let wait = UInt64(clamping: expiry &+ 1 &- now.wall.milliseconds)
@@ -194,6 +205,8 @@ package struct StateServer: ~Copyable {
     /// Does what time has made due, and what was left undone.
     package mutating func advance(to now: Now) {
         setTime(now)
+        if !keyspace.catalog.changed.isEmpty { readCatalog() }
+        if let alarm, alarm <= now.monotonic { ring() }
         while let id = timeouts.popDue(at: now.monotonic) {
             if let client = clients[id] { giveUp(client) }
         }
@@ -212,6 +225,7 @@ package struct StateServer: ~Copyable {
 
     mutating func setTime(_ now: Now) {
         self.now = now
+        tick = configuration.system.clock()
         keyspace.now = now.wall.milliseconds
         if !isShared { keyspace.ends = keyspace.now }
     }
@@ -286,6 +300,7 @@ package struct StateServer: ~Copyable {
     package mutating func apply(_ mutations: [Mutation], now: Now) {
         setTime(now)
         keyspace.apply(mutations)
+        if !keyspace.catalog.changed.isEmpty { readCatalog() }
         disturb()
         serveReady()
         publishEvents()
@@ -327,5 +342,8 @@ struct ServerStatistics: Sendable {
     var inputBytes = 0
     var outputBytes = 0
     var errors = 0
+    var errorCodes: [String: Int] = [:]
+    /// By the commands' numbers.
+    var calls = [CallStatistics](repeating: CallStatistics(), count: CommandTable.standard.numbered.count)
     var conditionalCommands = 0
 }

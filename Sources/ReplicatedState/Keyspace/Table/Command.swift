@@ -20,6 +20,8 @@ final class Command: Sendable {
     let modes: Modes
     let run: Body
     let subcommands: [Command]
+    /// Its place in `CommandTable.numbered`. The table sets it, once, before anybody reads it.
+    nonisolated(unsafe) var number = 0
 
     init(
         _ name: String, _ arity: Int, _ group: Group, _ since: String, _ flags: Flags,
@@ -91,6 +93,11 @@ final class Command: Sendable {
         static let noMulti = Flags(rawValue: 1 << 17)
         static let movableKeys = Flags(rawValue: 1 << 18)
         static let allowBusy = Flags(rawValue: 1 << 19)
+        // What a strong state needs to know, and COMMAND doesn't tell.
+        /// It may write, though it isn't said to.
+        static let needsLeader = Flags(rawValue: 1 << 28)
+        static let writesCatalog = Flags(rawValue: 1 << 29)
+        static let readsCatalog = Flags(rawValue: 1 << 30)
 
         /// In the order in which Redis tells them.
         static let names: [(Flags, String)] = [

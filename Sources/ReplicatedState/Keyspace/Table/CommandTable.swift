@@ -2,17 +2,23 @@
 struct CommandTable: Sendable {
     /// In the order of the table.
     let commands: [Command]
+    /// Each command, followed by its subcommands.
+    let numbered: [Command]
     /// Open addressing: an index into `commands`, or -1.
     private let slots: [Int16]
 
     static let standard = CommandTable(
-        generic + strings + bitmaps + hyperLogLogs + hashes + lists + sets + sortedSets + transactions
-            + pubsub + connection
-            + server
-            + scripting + streams + clusters + geo + mesh)
+        Array(
+            [
+                generic, strings, bitmaps, hyperLogLogs, hashes, lists, sets, sortedSets, transactions,
+                pubsub,
+                connection, [users], server, observers, scripting, functions, streams, clusters, geo, mesh,
+            ].joined()))
 
     private init(_ commands: [Command]) {
         self.commands = commands
+        numbered = commands.flatMap { [$0] + $0.subcommands }
+        for (number, command) in numbered.enumerated() { command.number = number }
         var slots = [Int16](repeating: -1, count: 1024)
         for (index, command) in commands.enumerated() {
             var slot = CommandTable.slot(Array(command.name.utf8))
@@ -42,6 +48,20 @@ struct CommandTable: Sendable {
     }
 
     func command(_ name: ByteString) -> Command? { index(of: name).map { commands[$0] } }
+
+    /// `get`, or `config|get`.
+    func named(_ name: ByteString) -> Command? {
+        let parts = name.bytes.split(separator: UInt8(ascii: "|"), omittingEmptySubsequences: false)
+        guard let first = parts.first, let command = command(ByteString(Array(first))) else { return nil }
+        guard parts.count > 1 else { return command }
+        return parts.count == 2 ? command.subcommand(ByteString(Array(parts[1]))) : nil
+    }
+
+    /// The command or subcommand that a call names, whatever its other words are.
+    func command(calledBy words: ContiguousArray<ByteString>) -> Command? {
+        guard let command = command(words[0]) else { return nil }
+        return command.subcommands.isEmpty || words.count == 1 ? command : command.subcommand(words[1])
+    }
 
     private static func isEqual(_ bytes: [UInt8], _ name: String) -> Bool {
         var index = 0

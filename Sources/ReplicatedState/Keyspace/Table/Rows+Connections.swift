@@ -51,6 +51,11 @@ extension CommandTable {
                     "Set client eviction mode for the current connection",
                     .server { s throws(CommandError) in try s.setClientEviction() }),
                 Command(
+                    "client|pause", -3, .connection, "2.9.50", [.admin, .noscript, .loading, .stale],
+                    acl: "admin slow dangerous connection",
+                    "Hold the commands of this replica's clients for a time",
+                    .server { s throws(CommandError) in try s.pauseClients() }),
+                Command(
                     "client|reply", 3, .connection, "3.2.0", [.noscript, .loading, .stale],
                     acl: "slow connection", "Instruct the server whether to reply to commands",
                     .server { s throws(CommandError) in try s.setClientReplies() }),
@@ -77,6 +82,10 @@ extension CommandTable {
                     acl: "admin slow dangerous connection",
                     "Unblock a client blocked in a blocking command from a different connection",
                     .server { s throws(CommandError) in try s.unblockClient() }),
+                Command(
+                    "client|unpause", 2, .connection, "6.2.0", [.admin, .noscript, .loading, .stale],
+                    acl: "admin slow dangerous connection", "End the pause",
+                    .server { s throws(CommandError) in s.unpauseClients() }),
             ]),
         Command(
             "echo", 2, .connection, "1.0.0", [.loading, .stale, .fast], acl: "fast connection",

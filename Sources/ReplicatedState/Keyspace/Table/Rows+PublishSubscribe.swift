@@ -29,6 +29,16 @@ extension CommandTable {
                     "pubsub|numsub", -2, .pubsub, "2.8.0", [.pubsub, .loading, .stale], acl: "pubsub slow",
                     "Get the count of subscribers for channels",
                     .server { s throws(CommandError) in s.countSubscribers() }),
+                Command(
+                    "pubsub|shardchannels", -2, .pubsub, "7.0.0", [.pubsub, .loading, .stale],
+                    acl: "pubsub slow",
+                    "List the shard channels that have subscribers",
+                    .server { s throws(CommandError) in s.listChannels(isShard: true) }),
+                Command(
+                    "pubsub|shardnumsub", -2, .pubsub, "7.0.0", [.pubsub, .loading, .stale],
+                    acl: "pubsub slow",
+                    "Count the subscribers of shard channels",
+                    .server { s throws(CommandError) in s.countSubscribers(isShard: true) }),
             ]),
         Command(
             "punsubscribe", -1, .pubsub, "2.0.0", [.pubsub, .noscript, .loading, .stale],
@@ -36,9 +46,22 @@ extension CommandTable {
             "Stop listening for messages posted to channels matching the given patterns",
             .server { s throws(CommandError) in s.unsubscribe(isPattern: true) }),
         Command(
+            "spublish", 3, .pubsub, "7.0.0", [.pubsub, .loading, .stale, .fast, .mayReplicate],
+            keys: (1, 1, 1),
+            acl: "pubsub fast", "Send a message to a shard channel",
+            .server { s throws(CommandError) in s.publish(isShard: true) }),
+        Command(
+            "ssubscribe", -2, .pubsub, "7.0.0", [.pubsub, .noscript, .loading, .stale], keys: (1, -1, 1),
+            acl: "pubsub slow", "Listen to shard channels",
+            .server { s throws(CommandError) in try s.subscribe(isPattern: false, isShard: true) }),
+        Command(
             "subscribe", -2, .pubsub, "2.0.0", [.pubsub, .noscript, .loading, .stale], acl: "pubsub slow",
             "Listen for messages published to the given channels",
             .server { s throws(CommandError) in try s.subscribe(isPattern: false) }),
+        Command(
+            "sunsubscribe", -1, .pubsub, "7.0.0", [.pubsub, .noscript, .loading, .stale], keys: (1, -1, 1),
+            acl: "pubsub slow", "Stop listening to shard channels",
+            .server { s throws(CommandError) in s.unsubscribe(isPattern: false, isShard: true) }),
         Command(
             "unsubscribe", -1, .pubsub, "2.0.0", [.pubsub, .noscript, .loading, .stale],
             acl: "pubsub slow", "Stop listening for messages posted to the given channels",

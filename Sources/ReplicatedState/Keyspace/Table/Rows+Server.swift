@@ -3,23 +3,6 @@
 extension CommandTable {
     static let server: [Command] = [
         Command(
-            "acl", -2, .server, "6.0.0", [], acl: "slow", "A container for Access List Control commands ",
-            .container,
-            [
-                Command(
-                    "acl|help", 2, .server, "6.0.0", [.loading, .stale], acl: "slow",
-                    "Show helpful text about the different subcommands",
-                    .server { s throws(CommandError) in s.help("acl") }),
-                Command(
-                    "acl|users", 2, .server, "6.0.0", [.admin, .noscript, .loading, .stale],
-                    acl: "admin slow dangerous", "List the username of all the configured ACL rules",
-                    .server { s throws(CommandError) in s.listUsers() }),
-                Command(
-                    "acl|whoami", 2, .server, "6.0.0", [.noscript, .loading, .stale], acl: "slow",
-                    "Return the name of the user associated to the current connection",
-                    .server { s throws(CommandError) in s.whoAmI() }),
-            ]),
-        Command(
             "bgrewriteaof", 1, .server, "1.0.0", [.admin, .noscript, .noAsyncLoading],
             acl: "admin slow dangerous", "Asynchronously rewrite the append-only file",
             .server { s throws(CommandError) in try s.rewriteLog() }),
@@ -120,6 +103,10 @@ extension CommandTable {
             tips: "nondeterministic_output", "Get the UNIX time stamp of the last successful save to disk",
             .server { s throws(CommandError) in s.lastSave() }),
         Command(
+            "lolwut", -1, .server, "5.0.0", [.readonly, .fast], acl: "read fast",
+            "Tell the version, without a picture",
+            .server { s throws(CommandError) in s.tellVersion() }),
+        Command(
             "memory", -2, .server, "4.0.0", [], acl: "slow", "A container for memory diagnostics commands",
             .container,
             [
@@ -127,6 +114,13 @@ extension CommandTable {
                     "memory|help", 2, .server, "4.0.0", [.loading, .stale], acl: "slow",
                     "Show helpful text about the different subcommands",
                     .server { s throws(CommandError) in s.help("memory") }),
+                Command(
+                    "memory|malloc-stats", 2, .server, "4.0.0", [], acl: "slow",
+                    "Tell that the allocator keeps none",
+                    .server { s throws(CommandError) in s.describeAllocator() }),
+                Command(
+                    "memory|stats", 2, .server, "4.0.0", [], acl: "slow", "Tell what the memory is used for",
+                    .server { s throws(CommandError) in s.describeMemory() }),
                 Command(
                     "memory|usage", -3, .server, "4.0.0", [.readonly], keys: (2, 2, 1), specs: "RO @2 0:1:0",
                     acl: "read slow", "Estimate the memory usage of a key",
@@ -145,6 +139,9 @@ extension CommandTable {
                     .server { s throws(CommandError) in s.listModules() }),
             ]),
         Command(
+            "replicaof", 3, .server, "5.0.0", [.admin, .noscript, .stale], acl: "admin slow dangerous",
+            "Takes NO ONE alone: there is no master", .server { s throws(CommandError) in try s.replicate() }),
+        Command(
             "role", 1, .server, "2.8.12", [.noscript, .loading, .stale, .fast],
             acl: "admin fast dangerous", "Return the role of the instance in the context of replication",
             .server { s throws(CommandError) in s.role() }),
@@ -154,7 +151,7 @@ extension CommandTable {
             .server { s throws(CommandError) in try s.save() }),
         Command(
             "swapdb", 3, .server, "4.0.0", [.write, .fast], acl: "keyspace write fast dangerous",
-            modes: [.none, .strong], "Swaps two Redis databases",
+            "Swaps two Redis databases",
             .data { k throws(CommandError) in try k.swapDatabases() }),
         Command(
             "time", 1, .server, "2.6.0", [.loading, .stale, .fast], acl: "fast",

@@ -10,6 +10,8 @@
 //   A payload is a client's: each length is held against the bytes that are left, and nothing is reserved for
 //   what is only announced.
 
+import Primitives
+
 enum DumpPayload {
     static let version = 10
     static let footerBytes = 10
@@ -64,9 +66,37 @@ enum DumpPayload {
             }
         case .stream(let stream): out.stream(stream)
         }
+        return sealed(out)
+    }
+
+    private static func sealed(_ out: consuming DumpWriter) -> ByteString {
         out.littleEndian(UInt16(version))
         out.littleEndian(CRC64.of(out.bytes[...]))
         return ByteString(out.bytes)
+    }
+
+    // MARK: FUNCTION DUMP: each library's code, behind a byte that says so
+
+    private static let libraryMark: UInt8 = 245
+
+    static func encode(libraries: [ByteString]) -> ByteString {
+        var out = DumpWriter()
+        for code in libraries {
+            out.bytes.append(libraryMark)
+            out.string(code)
+        }
+        return sealed(out)
+    }
+
+    static func libraries(_ payload: ByteString, limits: KeyspaceSettings) throws(BadData) -> [ByteString] {
+        var reader = DumpReader(
+            bytes: Array(payload.bytes.dropLast(footerBytes)), stringMaximum: limits.stringBytesMaximum)
+        var codes: [ByteString] = []
+        while let mark = try? reader.byte() {
+            guard mark == libraryMark, codes.count < Limits.stateLibrariesMaximum else { throw BadData() }
+            codes.append(try reader.string())
+        }
+        return codes
     }
 
     // MARK: Reading

@@ -1,0 +1,258 @@
+// One set of a user's permissions: commands, with the keys and channels that they may name.
+
+import Primitives
+
+struct AccessSelector {
+    struct KeyPattern {
+        let pattern: ByteString
+        var reads: Bool
+        var writes: Bool
+
+        var rule: ByteString {
+            ByteString(Array((reads && writes ? "~" : reads ? "%R~" : "%W~").utf8) + pattern.bytes)
+        }
+    }
+
+    private(set) var keys: [KeyPattern] = []
+    private(set) var channels: [ByteString] = []
+    /// In their order, beginning with `+@all` or `-@all`. They are what is stored, so that a category also covers the
+    /// commands that a later release adds to it.
+    private(set) var commandRules: [String] = ["-@all"]
+    /// What the rules come to, by the commands' numbers.
+    private var allowed = [Bool](repeating: false, count: CommandTable.standard.numbered.count)
+    /// Commands that are allowed with certain first arguments only: `select|0`.
+    private var firstArguments: [Int: [ByteString]] = [:]
+
+    static let categories = [
+        "keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog",
+        "geo", "stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous", "connection",
+        "transaction", "scripting",
+    ]
+
+    /// The commands of each category.
+    static let members: [String: [Command]] = {
+        var members: [String: [Command]] = [:]
+        for command in CommandTable.standard.numbered {
+            for name in command.categories.split(separator: " ") {
+                members[String(name), default: []].append(command)
+            }
+        }
+        return members
+    }()
+
+    private static let keySpecs = CommandTable.standard.numbered.map { KeySpec.all($0.specs) }
+
+    private var hasAllKeys: Bool { keys.contains { $0.pattern == "*" && $0.reads && $0.writes } }
+    private var hasAllChannels: Bool { channels == ["*"] }
+
+    /// The rules that make it anew.
+    var rules: [ByteString] {
+        keys.map(\.rule) + (hasAllChannels ? [] : ["resetchannels"]) + channelRules
+            + commandRules.map { ByteString($0) }
+    }
+
+    var channelRules: [ByteString] { channels.map { ByteString([UInt8(ascii: "&")] + $0.bytes) } }
+
+    // MARK: Rules
+
+    mutating func apply(_ rule: ByteString) throws(AccessRuleError) {
+        let rest = ByteString(Array(rule.bytes.dropFirst()))
+        switch (rule.lowercased.text, Unicode.Scalar(rule.bytes.first ?? 0)) {
+        case ("allkeys", _), ("~*", _): keys = [KeyPattern(pattern: "*", reads: true, writes: true)]
+        case ("resetkeys", _): keys = []
+        case ("allchannels", _), ("&*", _): channels = ["*"]
+        case ("resetchannels", _): channels = []
+        case ("allcommands", _): try addCommands("+@all")
+        case ("nocommands", _): try addCommands("-@all")
+        case (_, "~"), (_, "%"): try addKeys(rule.bytes[...])
+        case (_, "&"):
+            guard !hasAllChannels else { throw .after("channels") }
+            guard rest.isAccessName else { throw .syntax }
+            if !channels.contains(rest) { channels.append(rest) }
+        case (let text, "+"), (let text, "-"): try addCommands(text)
+        default: throw .syntax
+        }
+    }
+
+    private mutating func addKeys(_ rule: ArraySlice<UInt8>) throws(AccessRuleError) {
+        guard !hasAllKeys else { throw .after("keys") }
+        guard let tilde = rule.firstIndex(of: UInt8(ascii: "~")) else { throw .syntax }
+        let letters = tilde == 0 ? "rw" : ByteString(Array(rule[1..<tilde])).lowercased.text
+        let pattern = ByteString(Array(rule[(tilde + 1)...]))
+        guard !letters.isEmpty, letters.allSatisfy({ $0 == "r" || $0 == "w" }), pattern.isAccessName else {
+            throw .syntax
+        }
+        let place = keys.firstIndex { $0.pattern == pattern } ?? keys.count
+        if place == keys.count { keys.append(KeyPattern(pattern: pattern, reads: false, writes: false)) }
+        if letters.contains("r") { keys[place].reads = true }
+        if letters.contains("w") { keys[place].writes = true }
+        if hasAllKeys { keys = [keys[place]] }
+    }
+
+    private mutating func addCommands(_ rule: String) throws(AccessRuleError) {
+        let name = String(rule.dropFirst())
+        // This one overrules those.
+        let kept = commandRules.filter { $0.dropFirst() != name && !$0.dropFirst().hasPrefix(name + "|") }
+        if name != "@all", kept.count < commandRules.count {
+            commandRules = kept
+            for earlier in kept { _ = try follow(earlier) }
+        }
+        let before = (allowed, firstArguments)
+        let mayMatter = try follow(rule)
+        if name == "@all" {
+            commandRules = [rule]
+        } else if mayMatter || before != (allowed, firstArguments) {
+            commandRules.append(rule)
+        }
+    }
+
+    /// - Returns: Whether the rule may come to matter in a later release, even if it changes nothing in this one.
+    private mutating func follow(_ rule: String) throws(AccessRuleError) -> Bool {
+        let (allows, name) = (rule.hasPrefix("+"), String(rule.dropFirst()))
+        let table = CommandTable.standard
+        if name == "@all" {
+            set(table.numbered, allows)
+            return false
+        }
+        if name.hasPrefix("@") {
+            guard let members = AccessSelector.members[String(name.dropFirst())] else { throw .unknown }
+            set(members, allows)
+            return commandRules[0].hasPrefix("+") != allows
+        }
+        if let command = table.named(ByteString(name)) {
+            set([command] + command.subcommands, allows)
+            return false
+        }
+        // Rules that were written for redis-server name its commands.
+        if MissingCommands.includes(name) { return true }
+        guard allows, let bar = name.lastIndex(of: "|"), let command = table.named(ByteString(name[..<bar])),
+            command.subcommands.isEmpty
+        else { throw .unknown }
+        if command.name.contains("|") { throw .firstOfSubcommand }
+        let argument = ByteString(name[bar...].dropFirst())
+        guard argument.count > 0, argument.isAccessName else { throw .syntax }
+        if !allowed[command.number] { firstArguments[command.number, default: []].append(argument) }
+        return false
+    }
+
+    private mutating func set(_ commands: [Command], _ allows: Bool) {
+        for command in commands {
+            allowed[command.number] = allows
+            firstArguments[command.number] = nil
+        }
+    }
+
+    // MARK: Calls
+
+    /// Nil: the call is allowed.
+    func denial(of command: Command, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
+        if !allowed[command.number], !command.flags.contains(.noAuth) {
+            guard words.count > 1, firstArguments[command.number]?.contains(words[1].lowercased) == true
+            else { return AccessDenial(reason: .command, object: ByteString(command.name)) }
+        }
+        if command.group == .pubsub { return channelDenial(of: command, words) }
+        return hasAllKeys ? nil : keyDenial(of: command, words)
+    }
+
+    private func keyDenial(of command: Command, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
+        for spec in AccessSelector.keySpecs[command.number] {
+            let flags = spec.flags.contains("variable_flags") ? command.flags(of: words) : spec.flags
+            let reads = flags.contains("access")
+            let writes = flags.contains { $0 == "insert" || $0 == "update" || $0 == "delete" }
+            for place in spec.possiblePlaces(in: words) {
+                let isAllowed = keys.contains {
+                    (!reads || $0.reads) && (!writes || $0.writes)
+                        && ($0.pattern == "*" || GlobPattern($0.pattern).matches(words[place]))
+                }
+                if !isAllowed { return AccessDenial(reason: .key, object: words[place], place: place) }
+            }
+        }
+        // The patterns of SORT can reach any key.
+        guard command.name.hasPrefix("sort"), !keys.contains(where: { $0.pattern == "*" && $0.reads }) else {
+            return nil
+        }
+        for place in words.indices.dropFirst(3) where words[place].bytes.contains(UInt8(ascii: "*")) {
+            guard words[place - 1].isWord("by") || words[place - 1].isWord("get") else { continue }
+            let option = words[place - 1].text.uppercased()
+            return AccessDenial(reason: .key, object: words[place], place: place, sortOption: option)
+        }
+        return nil
+    }
+
+    private func channelDenial(of command: Command, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
+        let places: Range<Int>
+        switch command.name {
+        case "publish", "spublish": places = 1..<2
+        case "subscribe", "ssubscribe", "psubscribe": places = 1..<words.count
+        default: return nil
+        }
+        let place = places.first { !allows(words[$0], isPattern: command.name == "psubscribe") }
+        return place.map { AccessDenial(reason: .channel, object: words[$0], place: $0) }
+    }
+
+    /// A client's pattern is allowed if it is one of the user's, letter for letter.
+    func allows(_ channel: ByteString, isPattern: Bool) -> Bool {
+        hasAllChannels || channels.contains { isPattern ? $0 == channel : GlobPattern($0).matches(channel) }
+    }
+}
+
+/// Why a user may not make a call.
+struct AccessDenial {
+    enum Reason: String {
+        case command, key, channel, auth
+    }
+
+    let reason: Reason
+    /// The name of the command, key or channel.
+    let object: ByteString
+    /// Of that word in the call.
+    var place = 0
+    var sortOption: String?
+}
+
+enum AccessRuleError: Error {
+    case syntax, unknown, firstOfSubcommand, noSuchPassword, badHash
+    /// A pattern follows `*`: of `keys` or of `channels`.
+    case after(String)
+
+    var text: String {
+        switch self {
+        case .syntax: "Syntax error"
+        case .unknown: "Unknown command or category name in ACL"
+        case .firstOfSubcommand: "Allowing first-arg of a subcommand is not supported"
+        case .noSuchPassword: "The password you are trying to remove from the user does not exist"
+        case .badHash:
+            "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
+        case .after(let kind):
+            "Adding a pattern after the * pattern (or the 'all\(kind)' flag) is not valid and does not have any "
+                + "effect. Try 'reset\(kind)' to start with an empty list of "
+                + (kind == "keys" ? "patterns" : kind)
+        }
+    }
+}
+
+extension ByteString {
+    /// It has neither white space nor a zero byte, so that it is one word of a rule.
+    var isAccessName: Bool { !bytes.contains { $0 == 0 || $0 == 32 || 9...13 ~= $0 } }
+}
+
+extension KeySpec {
+    /// Every word that the command may take for a key. A keyword can also be the value of another option, so the words
+    /// behind each of its occurrences count.
+    fileprivate func possiblePlaces(in words: ContiguousArray<ByteString>) -> [Int] {
+        let parts = begin.split(separator: ":")
+        guard parts.count == 2, let start = Int(parts[1]) else { return places(in: words) ?? [] }
+        let keyword = ByteString(parts[0]).lowercased
+        let isHalved = find.hasSuffix(":2")
+        var found: [Int] = []
+        for place in words.indices.dropFirst(max(start, 1)) where words[place].lowercased == keyword {
+            if isHalved, (words.count - place) % 2 == 0 { continue }
+            var spec = self
+            spec.begin = Substring(String(place + 1))
+            found += spec.places(in: words) ?? []
+            // The work stays linear, however often the keyword comes.
+            if found.count > 2 * words.count { return Array(words.indices.dropFirst()) }
+        }
+        return found
+    }
+}

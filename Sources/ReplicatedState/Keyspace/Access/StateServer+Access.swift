@@ -1,0 +1,203 @@
+// Users at work: signing in, what they may call, and what becomes of their connections when they change.
+//
+// Theory of operation
+//
+//   Users are entries of the catalog, so every replica has them. A connection has only its user's name, and each call is
+//   checked against the user as it is then: when it arrives, again in EXEC, and in scripts.
+//
+//   A replica may not know yet that the default user has been closed: it is new, or behind. So a connection that gave
+//   no password loses its access when that update arrives. Only the connection that closed the user keeps it.
+//
+//   In a strong state the leader checks what it runs. Each call goes there behind the words `MESH.AS name`, which a leader
+//   of release 0.1.0 refuses. Calls without them are the default user's, who gave no password.
+
+import Primitives
+
+extension StateServer {
+    /// Nil: there is none of this name.
+    func user(_ name: ByteString) -> AccessUser? {
+        guard name == AccessUser.defaultName else { return administration.users[name] }
+        var user = administration.users[name] ?? .unrestricted
+        if let password = configuration.password { user.require(password) }
+        return user
+    }
+
+    private var isDefaultUserOpen: Bool { administration.users[AccessUser.defaultName]?.isOpen ?? true }
+
+    /// A new connection needs no AUTH.
+    var isOpen: Bool { configuration.password == nil && isDefaultUserOpen }
+
+    // MARK: Signing in
+
+    mutating func authenticate() throws(CommandError) {
+        let arguments = keyspace.arguments
+        guard arguments.count <= 3 else { throw .syntax }
+        if arguments.count == 2, user(AccessUser.defaultName)?.needsNoPassword == true {
+            throw CommandError(
+                "AUTH <password> called without any password configured for the default user. Are you sure "
+                    + "your configuration is correct?")
+        }
+        let name = arguments.count == 3 ? arguments[1] : AccessUser.defaultName
+        try authenticate(name, arguments[arguments.count - 1])
+        keyspace.reply.ok()
+    }
+
+    mutating func authenticate(_ name: ByteString, _ password: ByteString) throws(CommandError) {
+        // It takes as long for a name that isn't known.
+        guard (user(name) ?? AccessUser()).accepts(password) else {
+            log(AccessDenial(reason: .auth, object: "AUTH"), of: name)
+            throw CommandError(coded: "WRONGPASS invalid username-password pair or user is disabled.")
+        }
+        (current.user, current.isAuthenticated) = (name, true)
+        current.hasSignedIn = name != AccessUser.defaultName || !isDefaultUserOpen
+    }
+
+    /// The client has made this call with success: if it changed the default user, it stays that user.
+    func keepAccess(_ client: StateClient, after words: ContiguousArray<ByteString>) {
+        guard words.count > 2, words[0].isWord("acl"), words[1].isWord("setuser"), words[2] == client.user
+        else { return }
+        (client.isAuthenticated, client.hasSignedIn) = (true, true)
+    }
+
+    // MARK: Calls
+
+    /// Why the current connection may not make this call.
+    func denial(of command: Command, _ words: ContiguousArray<ByteString>) -> AccessDenial? {
+        if let user = administration.users[current.user] { return user.denial(of: command, words) }
+        return current.user == AccessUser.defaultName ? nil : AccessUser().denial(of: command, words)
+    }
+
+    /// Refuses the call in the keyspace's arguments, in the words of the place where it was made.
+    mutating func admitToUser(_ command: Command, isInExec: Bool = false) throws(CommandError) {
+        guard let denial = denial(of: command, keyspace.arguments) else { return }
+        log(denial, of: current.user, isInExec: isInExec)
+        if let option = denial.sortOption {
+            throw CommandError("\(option) option of SORT denied due to insufficient ACL permissions.")
+        }
+        let (isCommand, kind) = (denial.reason == .command, denial.reason.rawValue)
+        if keyspace.isInScript {
+            throw CommandError(
+                "The user executing the script can't "
+                    + (isCommand
+                        ? "run this command or subcommand"
+                        : denial.reason == .key
+                            ? "access at least one of the keys mentioned in the command arguments"
+                            : "publish to the channel mentioned in the command"))
+        }
+        let deed =
+            isCommand ? "run the '\(command.name)' command" : "access one of the \(kind)s used as arguments"
+        throw CommandError(
+            coded: "NOPERM " + (isInExec ? "the rules have changed since the command was queued: " : "")
+                + "this user has no permissions to " + deed)
+    }
+
+    /// Notes it for ACL LOG, where the like of it within a minute are one entry.
+    private mutating func log(_ denial: AccessDenial, of name: ByteString, isInExec: Bool = false) {
+        func cut(_ word: ByteString) -> ByteString { ByteString(Array(word.bytes.prefix(1024))) }
+        var entry = AccessLogEntry(
+            reason: denial.reason,
+            context: keyspace.isInScript ? "lua" : isInExec || current.isInTransaction ? "multi" : "toplevel",
+            object: cut(denial.object), user: cut(name), time: now.monotonic,
+            client: current.description(now: now, unread: 0))
+        let same = administration.denials.prefix(10).firstIndex {
+            ($0.reason, $0.context, $0.object, $0.user) == (
+                entry.reason, entry.context, entry.object, entry.user
+            )
+                && now.monotonic - $0.time <= .seconds(60)
+        }
+        if let same { entry.count += administration.denials.remove(at: same).count }
+        administration.denials = Array(([entry] + administration.denials).prefix(setting("acllog-max-len")))
+    }
+
+    // MARK: Changes
+
+    /// Reads what has changed in the catalog.
+    mutating func readCatalog() {
+        var (hasUsers, hasLibraries) = (false, false)
+        for key in keyspace.catalog.changed {
+            guard let (kind, name) = Catalog.entry(key) else { continue }
+            let words = keyspace.catalog.entries[key].map(Catalog.words)
+            switch kind {
+            case .user:
+                hasUsers = true
+                administration.users[name] = words.map(AccessUser.init(stored:))
+            case .library:
+                hasLibraries = true
+                administration.libraries[name] = words.flatMap { ScriptLibrary(name, stored: $0) }
+            }
+        }
+        keyspace.catalog.changed = []
+        if hasLibraries { indexFunctions() }
+        guard hasUsers else { return }
+        for id in clients.keys.sorted() { if let client = clients[id] { enforce(on: client) } }
+        settleGuards()
+    }
+
+    /// Closes a connection whose user is gone, or that would go on hearing what it may not.
+    private mutating func enforce(on client: StateClient) {
+        guard let user = administration.users[client.user] else {
+            if client.user != AccessUser.defaultName { closeSoon(client) }
+            return
+        }
+        if !client.hasSignedIn, !user.isOpen { client.isAuthenticated = false }
+        let listens =
+            client.subscriptions > 0 || client.isMonitor || client.blocked != nil || client.tracking != nil
+        let isRefused =
+            client.channels.contains { name in
+                !user.selectors.contains { $0.allows(Shard.name(of: name) ?? name, isPattern: false) }
+            }
+            || client.patterns.contains { name in
+                !user.selectors.contains { $0.allows(name, isPattern: true) }
+            }
+            || client.isMonitor
+                && table.command("monitor").flatMap { user.denial(of: $0, ["monitor"]) } != nil
+        if isRefused || listens && !client.isAuthenticated { closeSoon(client) }
+    }
+
+    // MARK: At the leader of a strong state
+
+    private static let signature: ByteString = "MESH.AS"
+
+    /// The calls with their user's name, or with an empty one for the default user without a password.
+    func signed(_ calls: GroupCalls, by client: StateClient) -> GroupCalls {
+        guard client.user != AccessUser.defaultName || administration.users[client.user] != nil else {
+            return calls
+        }
+        let head = [StateServer.signature, client.hasSignedIn ? client.user : .empty]
+        return calls.mapCommands { head + $0 }
+    }
+
+    /// Makes the guest the user that has asked, and returns the calls without its name.
+    mutating func signIn(_ calls: GroupCalls) -> GroupCalls {
+        let first =
+            calls.calls.first.flatMap { $0.transaction == nil ? $0.words : $0.transaction?.first } ?? []
+        let isSigned = first.count > 2 && first[0] == StateServer.signature
+        if isSigned, first[1].count > 0 {
+            (guest.user, guest.isAuthenticated) = (first[1], user(first[1]) != nil)
+        } else {
+            (guest.user, guest.isAuthenticated) = (AccessUser.defaultName, !isGuarded || isDefaultUserOpen)
+        }
+        return isSigned ? calls.mapCommands { $0.count > 2 ? Array($0.dropFirst(2)) : $0 } : calls
+    }
+}
+
+extension GroupCalls {
+    fileprivate func mapCommands(_ change: ([ByteString]) -> [ByteString]) -> GroupCalls {
+        var changed = self
+        for (place, call) in calls.enumerated() {
+            changed.calls[place].transaction = call.transaction?.map(change)
+            if call.transaction == nil { changed.calls[place].words = change(call.words) }
+        }
+        return changed
+    }
+}
+
+struct AccessLogEntry {
+    let reason: AccessDenial.Reason
+    let context: String
+    let object: ByteString
+    let user: ByteString
+    let time: MonotonicTime
+    let client: String
+    var count = 1
+}

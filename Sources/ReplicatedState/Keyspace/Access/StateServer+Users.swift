@@ -1,0 +1,162 @@
+// The subcommands of ACL.
+
+import Primitives
+
+extension StateServer {
+    private var userNames: [ByteString] {
+        Set(administration.users.keys).union([AccessUser.defaultName]).sorted()
+    }
+
+    mutating func whoAmI() { keyspace.reply.bulk(current.user) }
+
+    mutating func listUsers(withRules: Bool) {
+        write(userNames.map { withRules ? (["user", $0] + (user($0)?.rules ?? [])).spaced : $0 })
+    }
+
+    mutating func write(_ words: [ByteString]) {
+        keyspace.reply.array(words.count)
+        for word in words { keyspace.reply.bulk(word) }
+    }
+
+    mutating func setUser() throws(CommandError) {
+        let (name, words) = (keyspace.arguments[2], keyspace.arguments[3...])
+        guard name.isAccessName else {
+            throw CommandError("Usernames can't contain spaces or null characters")
+        }
+        guard 1...256 ~= name.count else { throw CommandError("a user's name has 1 to 256 bytes") }
+        let isDefault = name == AccessUser.defaultName
+        let tooLong = CommandError("a user's rules have at most \(Limits.stateUserRulesBytesMaximum) bytes")
+        guard Array(words).spaced.count <= Limits.stateUserRulesBytesMaximum else { throw tooLong }
+        guard administration.users[name] != nil || administration.users.count < Limits.stateUsersMaximum
+        else {
+            throw CommandError("there are \(Limits.stateUsersMaximum) users: use ACL DELUSER")
+        }
+        var user = administration.users[name] ?? (isDefault ? .unrestricted : AccessUser())
+        try user.apply(words)
+        let rules = user.rules
+        guard rules.spaced.count <= Limits.stateUserRulesBytesMaximum else { throw tooLong }
+        keyspace.setCatalog(.user, name, isDefault && rules == AccessUser.unrestricted.rules ? nil : rules)
+        keepAccess(current, after: keyspace.arguments)
+        readCatalog()
+        keyspace.reply.ok()
+    }
+
+    mutating func deleteUsers() throws(CommandError) {
+        let names = Set(keyspace.arguments[2...])
+        if names.contains(AccessUser.defaultName) {
+            throw CommandError("The 'default' user cannot be removed")
+        }
+        let known = names.filter { administration.users[$0] != nil }.sorted()
+        for name in known { keyspace.setCatalog(.user, name, nil) }
+        readCatalog()
+        keyspace.reply.integer(known.count)
+    }
+
+    mutating func describeUser() {
+        guard let user = user(keyspace.arguments[2]) else { return keyspace.reply.null() }
+        keyspace.reply.map(6)
+        keyspace.reply.bulk("flags")
+        keyspace.reply.set(user.flags.count)
+        for flag in user.flags { keyspace.reply.bulk(flag) }
+        keyspace.reply.bulk("passwords")
+        write(user.passwords)
+        describe(user.selectors[0])
+        keyspace.reply.bulk("selectors")
+        keyspace.reply.array(user.selectors.count - 1)
+        for selector in user.selectors.dropFirst() {
+            keyspace.reply.map(3)
+            describe(selector)
+        }
+    }
+
+    private mutating func describe(_ selector: AccessSelector) {
+        let fields: [(String, [ByteString])] = [
+            ("commands", selector.commandRules.map { ByteString($0) }), ("keys", selector.keys.map(\.rule)),
+            ("channels", selector.channelRules),
+        ]
+        for (name, rules) in fields {
+            keyspace.reply.bulk(name)
+            keyspace.reply.bulk(rules.spaced)
+        }
+    }
+
+    mutating func listCategories() throws(CommandError) {
+        try allowWords(atMost: 3)
+        guard keyspace.arguments.count == 3 else {
+            return write(AccessSelector.categories.map { ByteString($0) })
+        }
+        guard let members = AccessSelector.members[keyspace.arguments[2].lowercased.text] else {
+            throw CommandError("Unknown category '", keyspace.arguments[2], "'")
+        }
+        write(members.map { ByteString($0.name) })
+    }
+
+    mutating func dryRun() throws(CommandError) {
+        let (name, words) = (keyspace.arguments[2], ContiguousArray(keyspace.arguments[3...]))
+        guard let user = user(name) else { throw CommandError("User '", name, "' not found") }
+        guard let command = table.command(calledBy: words) else {
+            throw CommandError("Command '", words[0], "' not found")
+        }
+        guard command.allowsCount(words.count) else { throw .arity(command.name) }
+        guard let denial = user.denial(of: command, words) else { return keyspace.reply.ok() }
+        let verb = denial.reason == .command ? "run" : "access"
+        keyspace.reply.bulk(
+            "This user has no permissions to \(verb) the '\(denial.object.text)' \(denial.reason)")
+    }
+
+    mutating func generatePassword() throws(CommandError) {
+        try allowWords(atMost: 3)
+        let bits = keyspace.arguments.count == 3 ? try keyspace.integer(2) : 256
+        guard 1...4096 ~= bits else {
+            throw CommandError(
+                "ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096"
+            )
+        }
+        guard let next = configuration.system.secretNumber else {
+            throw CommandError("this server has no random numbers")
+        }
+        keyspace.reply.bulk(ByteString((0..<(bits + 3) / 4).map { _ in Hex.digit(UInt8(next() & 15)) }))
+    }
+
+    mutating func listDenials() throws(CommandError) {
+        try allowWords(atMost: 3)
+        var count: Int64 = 10
+        if keyspace.arguments.count == 3 {
+            if keyspace.arguments[2].isWord("reset") {
+                administration.denials = []
+                return keyspace.reply.ok()
+            }
+            count = max(try keyspace.integer(2), 0)
+        }
+        let entries = administration.denials.prefix(Int(count))
+        keyspace.reply.array(entries.count)
+        for entry in entries {
+            keyspace.reply.map(7)
+            keyspace.reply.bulk("count")
+            keyspace.reply.integer(entry.count)
+            let words: [ByteString] = [
+                "reason", ByteString(entry.reason.rawValue), "context", ByteString(entry.context), "object",
+                entry.object, "username", entry.user, "age-seconds",
+            ]
+            for word in words { keyspace.reply.bulk(word) }
+            keyspace.reply.double(Double((now.monotonic - entry.time).milliseconds) / 1000)
+            keyspace.reply.bulk("client-info")
+            keyspace.reply.bulk(entry.client)
+        }
+    }
+
+    /// ACL LOAD and ACL SAVE.
+    mutating func refuseUserFile() throws(CommandError) {
+        throw CommandError(
+            "This Redis instance is not configured to use an ACL file: users are stored with the keys, at once"
+        )
+    }
+
+    /// Of a subcommand that takes some optional words.
+    func allowWords(atMost count: Int) throws(CommandError) {
+        guard keyspace.arguments.count > count else { return }
+        throw CommandError(
+            "unknown subcommand or wrong number of arguments for '", keyspace.arguments[1],
+            "'. Try \(keyspace.arguments[0].text.uppercased()) HELP.")
+    }
+}

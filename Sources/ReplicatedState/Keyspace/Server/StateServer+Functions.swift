@@ -1,0 +1,188 @@
+// FUNCTION and FCALL. Libraries are entries of the catalog; the engine loads one when it is first called.
+
+import Primitives
+
+extension StateServer {
+    private var sortedLibraries: [ScriptLibrary] {
+        administration.libraries.keys.sorted().compactMap { administration.libraries[$0] }
+    }
+
+    /// Two replicas of an eventual state may each have taken a library with the same function: the first by name has it.
+    func indexFunctions() {
+        administration.functions = [:]
+        for library in sortedLibraries.reversed() {
+            for function in library.functions {
+                administration.functions[function.name.lowercased] = (library, function)
+            }
+        }
+    }
+
+    mutating func callFunction(isReadOnly: Bool) throws(CommandError) {
+        let engine = try engine()
+        guard let (library, function) = administration.functions[keyspace.arguments[1].lowercased] else {
+            throw CommandError("Function not found")
+        }
+        guard keyspace.arguments[2].integer != nil else { throw CommandError("Bad number of keys provided") }
+        try run(
+            .function(function.name, library: library.name, code: library.code), function.header, engine,
+            isReadOnly)
+    }
+
+    // MARK: Loading
+
+    mutating func loadLibrary() throws(CommandError) {
+        let options = keyspace.arguments.dropFirst(2).dropLast()
+        if let other = options.first(where: { !$0.isWord("replace") }) {
+            throw CommandError("Unknown option given: ", other)
+        }
+        let code = keyspace.arguments[keyspace.arguments.count - 1]
+        let name = try ScriptLibrary.name(of: code)
+        guard !options.isEmpty || administration.libraries[name] == nil else {
+            throw CommandError("Library '", name, "' already exists")
+        }
+        try store([try library(name, code)], beside: administration.libraries)
+        keyspace.reply.bulk(name)
+    }
+
+    private func library(_ name: ByteString, _ code: ByteString) throws(CommandError) -> ScriptLibrary {
+        switch try engine().load(name, code: code) {
+        case .refused(let problem): throw CommandError(problem)
+        case .registered(let words):
+            guard !words.isEmpty, let library = ScriptLibrary(name, stored: [code] + words) else {
+                throw CommandError("No functions registered")
+            }
+            return library
+        }
+    }
+
+    /// Makes these and the kept ones all libraries, or changes nothing.
+    private mutating func store(
+        _ added: [ScriptLibrary], beside kept: [ByteString: ScriptLibrary]
+    ) throws(CommandError) {
+        var all = kept
+        for library in added { all[library.name] = nil }
+        var taken = Set(all.values.flatMap { $0.functions.map(\.name.lowercased) })
+        for library in added {
+            if let twice = library.functions.first(where: { !taken.insert($0.name.lowercased).inserted }) {
+                throw CommandError("Function ", twice.name, " already exists")
+            }
+            all[library.name] = library
+        }
+        guard added.isEmpty || all.count <= Limits.stateLibrariesMaximum else {
+            throw CommandError("there are \(Limits.stateLibrariesMaximum) libraries: use FUNCTION DELETE")
+        }
+        for library in sortedLibraries where all[library.name] == nil {
+            keyspace.setCatalog(.library, library.name, nil)
+        }
+        for library in added { keyspace.setCatalog(.library, library.name, library.words) }
+        readCatalog()
+    }
+
+    mutating func deleteLibrary() throws(CommandError) {
+        var kept = administration.libraries
+        guard kept.removeValue(forKey: keyspace.arguments[2]) != nil else {
+            throw CommandError("Library not found")
+        }
+        try store([], beside: kept)
+        keyspace.reply.ok()
+    }
+
+    mutating func flushFunctions() throws(CommandError) {
+        try allowWords(atMost: 3)
+        guard keyspace.arguments.dropFirst(2).allSatisfy({ $0.isWord("sync") || $0.isWord("async") }) else {
+            throw CommandError("FUNCTION FLUSH only supports SYNC|ASYNC option")
+        }
+        try store([], beside: [:])
+        keyspace.reply.ok()
+    }
+
+    mutating func dumpFunctions() {
+        keyspace.reply.bulk(DumpPayload.encode(libraries: sortedLibraries.map(\.code)))
+    }
+
+    mutating func restoreFunctions() throws(CommandError) {
+        try allowWords(atMost: 4)
+        let policy = keyspace.arguments.count == 4 ? keyspace.arguments[3].lowercased.text : "append"
+        guard ["append", "replace", "flush"].contains(policy) else {
+            throw CommandError("Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.")
+        }
+        let payload = keyspace.arguments[2]
+        guard DumpPayload.isIntact(payload) else {
+            throw CommandError("DUMP payload version or checksum are wrong")
+        }
+        guard let codes = try? DumpPayload.libraries(payload, limits: keyspace.settings) else {
+            throw CommandError(
+                "the payload holds something else than up to \(Limits.stateLibrariesMaximum) libraries")
+        }
+        var added: [ScriptLibrary] = []
+        for code in codes {
+            let name = try ScriptLibrary.name(of: code)
+            if policy == "append" && administration.libraries[name] != nil
+                || added.contains(where: { $0.name == name })
+            {
+                throw CommandError("Library ", name, " already exists")
+            }
+            added.append(try library(name, code))
+        }
+        try store(added, beside: policy == "flush" ? [:] : administration.libraries)
+        keyspace.reply.ok()
+    }
+
+    // MARK: Telling
+
+    mutating func listFunctions() throws(CommandError) {
+        var words = keyspace.arguments.dropFirst(2)
+        var hasCode = false
+        var pattern: GlobPattern?
+        while let word = words.popFirst() {
+            if !hasCode, word.isWord("withcode") {
+                hasCode = true
+            } else if pattern == nil, word.isWord("libraryname") {
+                guard let name = words.popFirst() else {
+                    throw CommandError("library name argument was not given")
+                }
+                pattern = GlobPattern(name)
+            } else {
+                throw CommandError("Unknown argument ", word)
+            }
+        }
+        let libraries = sortedLibraries.filter { pattern?.matches($0.name.bytes, ignoringCase: true) ?? true }
+        keyspace.reply.array(libraries.count)
+        for library in libraries {
+            keyspace.reply.map(hasCode ? 4 : 3)
+            for word in ["library_name", library.name, "engine", "LUA", "functions"] {
+                keyspace.reply.bulk(word)
+            }
+            keyspace.reply.array(library.functions.count)
+            for function in library.functions { describe(function) }
+            if hasCode { for word in ["library_code", library.code] { keyspace.reply.bulk(word) } }
+        }
+    }
+
+    private mutating func describe(_ function: ScriptLibrary.Function) {
+        keyspace.reply.map(3)
+        for word in ["name", function.name, "description"] { keyspace.reply.bulk(word) }
+        if let text = function.description { keyspace.reply.bulk(text) } else { keyspace.reply.null() }
+        keyspace.reply.bulk("flags")
+        keyspace.reply.set(function.flags.count)
+        for flag in function.flags { keyspace.reply.simple(flag.text) }
+    }
+
+    /// No function runs while another command does.
+    mutating func countFunctions() {
+        keyspace.reply.map(2)
+        keyspace.reply.bulk("running_script")
+        keyspace.reply.null()
+        keyspace.reply.bulk("engines")
+        keyspace.reply.map(1)
+        keyspace.reply.bulk("LUA")
+        writeMap([
+            ("libraries_count", administration.libraries.count),
+            ("functions_count", administration.functions.count),
+        ])
+    }
+}
+
+extension Limits {
+    package static let stateLibrariesMaximum = 1_024
+}

@@ -1,0 +1,245 @@
+// What is noted of the commands that run: their statistics, SLOWLOG, LATENCY and MONITOR.
+//
+// The clock is read once for each command: one command's end is the next one's beginning. A command that took less than
+// `observedSpan` is only counted.
+
+import Primitives
+
+struct CallStatistics: Sendable {
+    var calls = 0
+    var nanoseconds: UInt64 = 0
+    /// It was refused before it ran.
+    var rejected = 0
+    var failed = 0
+}
+
+struct SlowCall {
+    let number: Int
+    let time: WallTime
+    let microseconds: Int
+    let words: [ByteString]
+    let address: String
+    let name: ByteString
+}
+
+struct LatencyEvent {
+    /// The longest of each second, the newest last.
+    var samples: [(second: Int64, milliseconds: Int)] = []
+    var longest = 0
+}
+
+extension StateServer {
+    /// Nanoseconds from which on a command is in the slow log, and an event of LATENCY.
+    var slowSpan: UInt64 { StateServer.span(setting("slowlog-log-slower-than"), least: 0, unit: 1_000) }
+    var latencySpan: UInt64 {
+        StateServer.span(setting("latency-monitor-threshold"), least: 1, unit: 1_000_000)
+    }
+
+    private static func span(_ count: Int, least: Int, unit: UInt64) -> UInt64 {
+        count < least ? .max : UInt64(min(count, 1 << 40)) * unit
+    }
+
+    @inline(__always)
+    mutating func noteCall(_ command: Command, since start: UInt64) {
+        tick = configuration.system.clock()
+        let span = tick &- start
+        statistics.calls[command.number].calls &+= 1
+        statistics.calls[command.number].nanoseconds &+= span
+        if span >= observedSpan { observe(command, span) }
+    }
+
+    /// Counts an error by its code.
+    mutating func noteError(_ text: ByteString) {
+        if keyspace.isInScript { administration.scriptError = text }
+        statistics.errors &+= 1
+        let code = text.bytes.prefix(32).prefix { $0 > 32 && $0 < 127 && $0 != UInt8(ascii: ":") }
+        let name = code.isEmpty || code.count == 32 ? "ERR" : String(decoding: code, as: UTF8.self)
+        // Scripts can make up any number of codes.
+        guard
+            statistics.errorCodes[name] != nil || statistics.errorCodes.count < Limits.stateErrorCodesMaximum
+        else { return }
+        statistics.errorCodes[name, default: 0] += 1
+    }
+
+    /// Counts the call in the keyspace's arguments as one that wasn't run.
+    mutating func noteRejection(_ text: ByteString) {
+        noteError(text)
+        if let command = table.command(calledBy: keyspace.arguments) {
+            statistics.calls[command.number].rejected += 1
+        }
+    }
+
+    private mutating func observe(_ command: Command, _ span: UInt64) {
+        if !command.flags.contains(.skipMonitor) { show(command, keyspace.arguments) }
+        if span >= latencySpan {
+            noteLatency(command.flags.contains(.fast) ? "fast-command" : "command", Int(span / 1_000_000))
+        }
+        guard span >= slowSpan, !command.flags.contains(.skipSlowlog) else { return }
+        let all = redacted(command, keyspace.arguments)
+        var words = all.prefix(all.count > 32 ? 31 : 32).map { word in
+            word.count <= 128
+                ? word
+                : ByteString(word.bytes.prefix(128) + Array("... (\(word.count - 128) more bytes)".utf8))
+        }
+        if all.count > 32 { words.append(ByteString("... (\(all.count - 31) more arguments)")) }
+        administration.slowCalls.append(
+            SlowCall(
+                number: administration.slowCallCount, time: now.wall, microseconds: Int(span / 1000),
+                words: words,
+                address: current.address, name: current.name))
+        let most = min(setting("slowlog-max-len"), Limits.stateLogEntriesMaximum)
+        administration.slowCallCount += 1
+        administration.slowCalls.removeFirst(max(administration.slowCalls.count - most, 0))
+    }
+
+    /// The words of a call without its passwords.
+    private func redacted(_ command: Command, _ words: ContiguousArray<ByteString>) -> [ByteString] {
+        words.indices.map { place in
+            let isSecret =
+                switch command.name {
+                case "auth": place > 0
+                case "acl|setuser": place > 1
+                case "hello": words[..<place].suffix(2).contains { $0.isWord("auth") }
+                case "config|set": place > 2 && words[place - 1].isWord("requirepass")
+                default: false
+                }
+            return isSecret ? "(redacted)" : words[place]
+        }
+    }
+
+    // MARK: SLOWLOG
+
+    mutating func listSlowCalls() throws(CommandError) {
+        try allowWords(atMost: 3)
+        let count =
+            keyspace.arguments.count == 3
+            ? try keyspace.count(2, atLeast: -1, or: "count should be greater than or equal to -1") : 10
+        let calls = administration.slowCalls.suffix(count < 0 ? .max : count).reversed()
+        keyspace.reply.array(calls.count)
+        for call in calls {
+            keyspace.reply.array(6)
+            for number in [call.number, Int(call.time.seconds), call.microseconds] {
+                keyspace.reply.integer(number)
+            }
+            write(call.words)
+            keyspace.reply.bulk(call.address)
+            keyspace.reply.bulk(call.name)
+        }
+    }
+
+    mutating func countSlowCalls() { keyspace.reply.integer(administration.slowCalls.count) }
+
+    mutating func resetSlowCalls() {
+        administration.slowCalls = []
+        keyspace.reply.ok()
+    }
+
+    // MARK: LATENCY
+
+    private func noteLatency(_ name: String, _ milliseconds: Int) {
+        var event = administration.latencies[name] ?? LatencyEvent()
+        let same =
+            event.samples.last?.second == now.wall.seconds ? event.samples.removeLast().milliseconds : 0
+        event.samples = event.samples.suffix(159) + [(now.wall.seconds, max(same, milliseconds))]
+        event.longest = max(event.longest, milliseconds)
+        administration.latencies[name] = event
+    }
+
+    mutating func listLatencies() {
+        keyspace.reply.array(administration.latencies.count)
+        for name in administration.latencies.keys.sorted() {
+            guard let event = administration.latencies[name], let last = event.samples.last else { continue }
+            keyspace.reply.array(4)
+            keyspace.reply.bulk(name)
+            for number in [Int(last.second), last.milliseconds, event.longest] {
+                keyspace.reply.integer(number)
+            }
+        }
+    }
+
+    mutating func listLatencyHistory() {
+        let samples = administration.latencies[keyspace.arguments[2].text]?.samples ?? []
+        keyspace.reply.array(samples.count)
+        for sample in samples {
+            keyspace.reply.array(2)
+            keyspace.reply.integer(sample.second)
+            keyspace.reply.integer(sample.milliseconds)
+        }
+    }
+
+    mutating func resetLatencies() {
+        let (names, before) = (keyspace.arguments.dropFirst(2), administration.latencies.count)
+        if names.isEmpty { administration.latencies = [:] }
+        for name in names { administration.latencies[name.text] = nil }
+        keyspace.reply.integer(before - administration.latencies.count)
+    }
+
+    // MARK: MONITOR
+
+    mutating func monitor() throws(CommandError) {
+        guard keyspace.mayWait else { throw CommandError("MONITOR isn't allowed for DENY BLOCKING client") }
+        guard !current.isMonitor else { return }
+        current.isMonitor = true
+        administration.monitors.append(current.id)
+        settleGuards()
+        keyspace.reply.ok()
+    }
+
+    mutating func stopMonitor(_ client: StateClient) {
+        guard client.isMonitor else { return }
+        client.isMonitor = false
+        administration.monitors.removeAll { $0 == client.id }
+        if administration.monitors.isEmpty { administration.monitorLines = [] }
+        settleGuards()
+    }
+
+    /// Notes a call of the current client for the monitors. One that the leader runs is shown where its client is.
+    func show(_ command: Command, _ words: ContiguousArray<ByteString>) {
+        guard !administration.monitors.isEmpty, !command.flags.contains(.admin),
+            current !== guest || keyspace.isInScript,
+            administration.monitorLines.count <= Limits.statePushBytesMaximum
+        else { return }
+        let time = "\(now.wall.seconds)." + String(now.wall.milliseconds % 1000 + 1000).dropFirst() + "000"
+        var line = Array(
+            "+\(time) [\(keyspace.selected) \(keyspace.isInScript ? "lua" : current.address)]".utf8)
+        for word in redacted(command, words) {
+            line += [32, 34]
+            for byte in word.bytes {
+                switch byte {
+                case 34, 92: line += [92, byte]
+                case 32..<127: line.append(byte)
+                case 7...10, 13: line += [92, Array("abtn  r".utf8)[Int(byte) - 7]]
+                default: line += [92, UInt8(ascii: "x"), Hex.digit(byte >> 4), Hex.digit(byte & 15)]
+                }
+            }
+            line.append(34)
+        }
+        administration.monitorLines += line + [13, 10]
+    }
+
+    /// The leader has answered this call of the current client.
+    func noteAnswer(_ reply: [UInt8], to words: ContiguousArray<ByteString>) {
+        if reply.first == UInt8(ascii: "+") { keepAccess(current, after: words) }
+        guard !administration.monitors.isEmpty else { return }
+        if words[0].isWord("exec") {
+            for call in current.transaction?.calls ?? [] { show(call.command, call.arguments) }
+        }
+        if let command = table.command(calledBy: words) { show(command, words) }
+    }
+
+    mutating func tellMonitors() {
+        let lines = administration.monitorLines
+        guard !lines.isEmpty else { return }
+        administration.monitorLines = []
+        for id in administration.monitors {
+            if let client = clients[id] { push(to: client) { $0.bytes += lines } }
+        }
+    }
+}
+
+extension Limits {
+    /// Codes that INFO errorstats tells apart.
+    static let stateErrorCodesMaximum = 128
+    /// Entries of the slow log and of ACL LOG, whatever their settings say.
+    static let stateLogEntriesMaximum = 10_000
+}

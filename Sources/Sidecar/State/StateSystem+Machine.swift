@@ -1,0 +1,23 @@
+import CLinuxShims
+import Glibc
+import ReplicatedState
+
+extension StateSystem {
+    /// This machine's clock and random numbers, and the time of this process.
+    static var machine: StateSystem {
+        var system = StateSystem()
+        system.clock = {
+            var time = timespec()
+            clock_gettime(CLOCK_MONOTONIC, &time)
+            return UInt64(time.tv_sec) &* 1_000_000_000 &+ UInt64(time.tv_nsec)
+        }
+        system.processorTime = {
+            var usage = rusage()
+            getrusage(RUSAGE_SELF.rawValue, &usage)
+            func microseconds(_ time: timeval) -> Int { time.tv_sec * 1_000_000 + time.tv_usec }
+            return (microseconds(usage.ru_stime), microseconds(usage.ru_utime))
+        }
+        system.secretNumber = { UInt64.random(in: .min ... .max) }
+        return system
+    }
+}
