@@ -14,7 +14,9 @@ enum HybridCost {
         let domain = BenchDomain()
         let (web, client) = (domain.credential("web"), domain.credential("client"))
         let (source, target) = (CredentialSource(web), domain.target(web))
-        let hybrid = HybridAgreement(library: { kem }, makeSeed: SecretBytes.random(count:))
+        let hybrid = HybridAgreement(
+            library: { kem },
+            makeSeed: { count in SecretBytes(count: count) { _ = getentropy($0.baseAddress, count) } })
         var gate = FirstFlightGate(source.firstFlightKeys)
         for _ in 0..<count {
             let spans: [Int] = [false, true].map { isHybrid in

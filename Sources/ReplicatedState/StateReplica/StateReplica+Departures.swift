@@ -108,7 +108,8 @@ extension StateReplica {
 
     /// Without others there are no rounds of gossip, in which what nobody needs is forgotten.
     mutating func settleAlone(at now: Now) {
-        guard gossip.nextDeadline == nil, store.log.weight >= loneWeight else { return }
+        let bound = store.absentLogBytesMaximum == 0 ? 1 : loneWeight
+        guard gossip.nextDeadline == nil, store.log.weight >= bound else { return }
         noteAbsences(at: now)
         store.settle()
         loneWeight = store.log.weight + Limits.loneLogBytes

@@ -62,8 +62,10 @@ extension StateReplica {
         guard let found = snapshot else { return }
         snapshot = nil
         do {
+            let bound = store.absentLogBytesMaximum
             store = try ReplicatedStore(
                 replica: store.replica, hash: server.keyspace.hash, restoring: found)
+            store.absentLogBytesMaximum = bound
             server.apply(store.shown(), now: now)
         } catch {
             effects.append(.failed("the snapshot can't be restored: \(error)"))

@@ -222,7 +222,10 @@ extension StateSettings {
         if isStrong {
             return StateKeeper(self, StrongReplica(strong(seed: random.next()), at: now), in: around)
         }
-        return StateKeeper(self, StateReplica(eventual(seed: random.next()), at: now), in: around)
+        var replica = StateReplica(eventual(seed: random.next()), at: now)
+        // Its past changes may hold orders in plain text that are sealed by now, and a newcomer would be sent them.
+        if workload == WorkloadName.domainStore.description { replica.store.absentLogBytesMaximum = 0 }
+        return StateKeeper(self, replica, in: around)
     }
 
     private func strong(seed: UInt64) -> StrongReplica.Settings {

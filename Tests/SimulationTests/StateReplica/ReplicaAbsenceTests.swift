@@ -120,6 +120,23 @@ struct ReplicaAbsenceTests {
         expectEqual(replicas)
     }
 
+    @Test("where nothing is kept for them, a newcomer isn't sent overwritten values", arguments: [0, 4_000])
+    func overwritten(bound: Int) {
+        let (first, newcomer) = (together()[0], SimulatedReplica(4, group: ReplicaLifeTests.group))
+        first.absentLogBytesMaximum = bound
+        first.restart()
+        first.settle()
+        for value in ["hunter2", "sealed"] { _ = first.ask("SET", "order", value) }
+        first.pass(.seconds(12))
+        first.wake()
+        newcomer.settle()
+        meet([first, newcomer])
+        [first, newcomer].carryMessages(seconds: 5)
+        #expect(newcomer.ask("GET", "order") == "$6\r\nsealed\r\n")
+        let kept: [UInt8] = newcomer.disk.files.flatMap { newcomer.disk.contents(of: $0.name) ?? [] }
+        #expect(String(decoding: kept, as: UTF8.self).contains("hunter2") == (bound > 0))
+    }
+
     @Test("one that was always alone keeps no changes for others")
     func alone() {
         let replica = SimulatedReplica(1, group: ReplicaLifeTests.group)
