@@ -26,7 +26,7 @@ enum CommandNotes {
 
     /// What isn't there, by who asks for it unasked.
     static let asked = [
-        "What of it clients and tools ask for without being told to:",
+        "Clients and tools call some of these by themselves:",
         "",
         "- `CLIENT MAINT_NOTIFICATIONS` (go-redis, redis-py): Redis 7.0 hasn't got it either. They go on without.",
         "- `SENTINEL`, `CLUSTER`: libraries that are told to look for a cluster. Configure a single server.",

@@ -22,7 +22,7 @@ struct CommandTableTests {
     private static var text: String {
         var lines = [
             "# Commands of the state", "",
-            "What a workload finds at `state.mesh:6379`. The semantics and the errors are those of Redis 7.0; this",
+            "The commands that `state.mesh:6379` answers. The semantics and the errors are those of Redis 7.0; this",
             "page is written from the command table (Sources/ReplicatedState/Keyspace/Table), and a test compares",
             "it. *Conditional*: under `consistency: eventual` the command is atomic on its own replica only.",
             "",
