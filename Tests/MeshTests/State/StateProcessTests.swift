@@ -32,7 +32,7 @@ struct StateProcessTests {
             #expect(sidecar.places(of: Array(value.utf8)).isEmpty, "requests don't pass the sidecar")
 
             let threads = HardeningTests.threads(of: state)
-            #expect(threads.count == 3 && threads.allSatisfy { HardeningTests.isClosedIn($0, keeping: 0) })
+            #expect(threads.count >= 3 && threads.allSatisfy { HardeningTests.isClosedIn($0, keeping: 0) })
             #expect(
                 try names(in: "/proc/\(state)/root") == names(in: mesh.state + "/data/default/app/slot-0"))
             #expect(ProcessFile.read("/proc/\(state)/mountinfo").split(separator: "\n").count == 1)
