@@ -238,7 +238,9 @@ extension Keyspace {
         {
             guard deliver(read, of: key, object, after: .greatest) else { return false }
             insertHead(1, at: start)
-        } else if let error = loss(of: read.group, key, in: selected) {
+        } else {
+            // A key whose time has come stays while a job has it.
+            guard let error = loss(of: read.group, key, in: selected) else { return false }
             reply.error(error.text)
         }
         return true

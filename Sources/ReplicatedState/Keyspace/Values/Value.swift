@@ -93,7 +93,8 @@ enum Value {
         case .hash(let hash): hash.table.count
         case .set(let set): set.count
         case .sorted(let sorted): sorted.table.count
-        case .stream(let stream): stream.count
+        case .stream(let stream):
+            stream.groups.values.reduce(stream.count) { $0 + $1.deliveries.count + $1.done.count }
         }
     }
 
