@@ -209,7 +209,11 @@ final class StateService: SocketUser, TurnUser {
             sockets.change(channel.descriptor, to: SocketEvents.input | (isDone ? 0 : SocketEvents.output))
         }
         if isDone, processID != nil, settings != nil { listens(true) }
-        if channel.unsentBytes > Limits.stateBacklogMaximum { listens(false) }
+        guard isListening, channel.unsentBytes > Limits.stateBacklogMaximum else { return }
+        let text =
+            "the state has \(channel.unsentBytes) bytes unread, and hears no replica until it has caught up"
+        handler(.report(.log(.warning, text)))
+        listens(false)
     }
 
     private func listens(_ isListening: Bool) {
