@@ -1,0 +1,174 @@
+// From release 0.1.0 to this build, as docs/UPGRADING.md tells it: its commands, its data, and its hosts while they run.
+
+import Foundation
+import Glibc
+import Testing
+
+@Suite(
+    "From 0.1.0", .timeLimit(.minutes(10)),
+    .enabled(if: access(ReleasedTests.release + "/../d400dae", F_OK) == 0, "no release is there"))
+struct LastReleaseTests {
+    private static let release = ReleasedTests.release + "/../d400dae"
+
+    /// - Returns: the folder.
+    private func unpack(_ archive: String, in mesh: Mesh) async throws -> String {
+        let folder = mesh.makeFolder("released")
+        let outcome = try await mesh.host("tar", "-xf", "\(Self.release)/\(archive)", "-C", folder)
+        try #require(outcome.isSuccess, "\(outcome)")
+        return folder
+    }
+
+    /// Each command, and each of its options with whether it takes a value: `mesh drain --off flag`.
+    private func spellings(_ command: JSON, below path: String = "") -> [String] {
+        let names = ([command["commandName"].text ?? ""] + command["aliases"].strings).map { path + $0 }
+        return names.flatMap { name in
+            [name]
+                + command["arguments"].list.flatMap { argument in
+                    argument["names"].list.map {
+                        "\(name) \($0["name"].text ?? "") \(argument["kind"].text ?? "")"
+                    }
+                } + command["subcommands"].list.flatMap { spellings($0, below: name + " ") }
+        }
+    }
+
+    @Test(
+        "every command and option of the release is still there, and moved verbs answer alike under both spellings"
+    )
+    func commands() async throws {
+        try await Mesh.with(Setting(.veth, .root)) { mesh in
+            let old = try await unpack("bin.tar.xz", in: mesh) + "/mesh"
+            var lists: [Set<String>] = []
+            for program in [old, "mesh"] {
+                let dump = try await mesh.host(program, "--experimental-dump-help").output
+                lists.append(Set(spellings(try JSON(parsing: dump)["command"])))
+            }
+            #expect(lists[0].count > 500 && lists[0].contains("mesh drain off flag"))
+            #expect(lists[0].subtracting(lists[1]).sorted() == [])
+
+            var flags: [Set<Substring>] = []
+            for program in [old + "-launch", "mesh-launch"] {
+                flags.append(
+                    Set(
+                        try await mesh.host(program, "--help").output.matches(of: /\n  --[a-z-]+/).map(
+                            \.output)))
+            }
+            #expect(flags[0].count > 30 && flags[0].isSubset(of: flags[1]))
+
+            for words in [
+                ["policy", "unlock", "web"], ["policy", "split", "web"], ["hosts", "label", "a", "b"],
+            ] {
+                let grouped = try await mesh.start(["mesh"] + words, as: "grouped").outcome()
+                let older = try await mesh.start(["mesh"] + words.dropFirst(), as: "older").outcome()
+                #expect(grouped.description == older.description && !grouped.error.isEmpty, "\(grouped)")
+            }
+        }
+    }
+
+    @Test(
+        "its state folder opens whole: both kinds of state, the policy, the records and the applied workloads"
+    )
+    func stateFolder() async throws {
+        try Skip.unlessInstalled("redis-cli")
+        try await LocalNetwork.with("a") { hosts in
+            let a = hosts[0]
+            try await a.succeed([
+                "mv", "-T", try await unpack("state.tar.xz", in: a.mesh) + "/state", a.mesh.state,
+            ])
+            try await a.type("state", "recover", "ledger")
+            for (name, kind, file) in [
+                ("app", "eventual", "expected"), ("ledger", "strong", "expected-strong"),
+            ] {
+                let found = try await a.launch(name, ["--consistency", kind], [Self.release + "/read.sh"])
+                    .outcome(within: .seconds(120))
+                let expected = try String(contentsOfFile: "\(Self.release)/\(file).tsv", encoding: .utf8)
+                #expect(found.output == expected, "\(name): \(found)")
+            }
+            #expect(try await a.type("policy", "show").hasPrefix("# epoch 1"))
+            #expect(try await a.type("records", "verify").contains("default/web"))
+            #expect(try await a.rows().map { $0["workload"].text } == ["default/kept", "default/nightly"])
+            await a.stopHard()
+        }
+    }
+
+    /// Each file takes the place of the former one at once, as a package's does.
+    private func install(_ folder: String, on host: Host) async throws {
+        let script =
+            "from=$1 to=$2; shift 2; for name; do cp $from/$name $to/new && mv $to/new $to/$name || exit; done"
+        try await host.succeed(["sh", "-c", script, "sh", folder, host.mesh.bin] + Executables.names)
+    }
+
+    private func instances(_ host: Host) async throws -> [JSON] {
+        try JSON(parsing: try await host.mesh("status", "--json").output)["instances"].list
+            .filter { $0["workload"].text?.hasPrefix("default/") == true }
+    }
+
+    @Test("two hosts go over one after the other, and keep their programs, their volume and their states")
+    func hosts() async throws {
+        try Skip.unlessInstalled("redis-cli", "busybox")
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b, new) = (hosts[0], hosts[1], try Executables.folder.get())
+            let version = try await a.type("--version").trimmingCharacters(in: .newlines)
+            let old = try await unpack("bin.tar.xz", in: a.mesh)
+            let layout = try await ImageMaker(mesh: a.mesh).make("small", ["busybox"])
+            for host in hosts {
+                try await install(old, on: host)
+                try await host.type("image", "import", layout, "small")
+            }
+            #expect(try await a.type("--version") == "0.1.0\n" && version != "0.1.0")
+            try await b.type("join", "--host", "b", try await a.invite("--may-run", "*/*"))
+            let first = try await a.ownName()
+            let client = try a.sleeper("client", "calls: [web]", "consistency: strong")
+            try await a.type("apply", client, "--on", first)
+            try await eventually("both hosts", within: .seconds(60)) {
+                try JSON(parsing: await a.type("ps", "--wide", "--json"))["hosts"].list.count == 2
+            }
+            let web = try a.config(
+                "web", "image: small", "command: [busybox, httpd, -f, -p, '8080', -h, /data]",
+                "volumes: [data:/data]",
+                "accepts: [client]", "stop-signal: SIGKILL")
+            try await a.type("apply", web, try a.sleeper("cache", "consistency: eventual"), "--on", "b")
+            try await b.type("exec", "web", "busybox", "sh", "-c", "echo of 0.1.0 >/data/page")
+
+            var count = 0
+            func check(versions: [String]) async throws {
+                count += 1
+                try await eventually("the page of the volume, from the other host", within: .seconds(60)) {
+                    try await a.mesh("exec", "client", "curl", "-sm5", "http://web:8080/page").line
+                        == "of 0.1.0"
+                }
+                for (host, name) in [(a, "client"), (b, "cache")] {
+                    let redis =
+                        "until redis-cli -h state.mesh -e get n >/dev/null; do sleep 0.1; done; redis-cli -h state.mesh incr n"
+                    #expect(try await host.type("exec", name, "sh", "-c", redis) == "\(count)\n")
+                }
+                try await eventually("the versions \(versions)", within: .seconds(60)) {
+                    let listed = try await a.hosts()
+                    return [first, "b"].map { name in
+                        listed.first { $0["host"].text == name }?["version"].text
+                    }
+                        == versions
+                }
+            }
+            try await check(versions: ["0.1.0", "0.1.0"])
+
+            for (host, versions) in [(a, [version, "0.1.0"]), (b, [version, version])] {
+                let programs = Set(try await instances(host).map { $0["workload_pid"].number })
+                try await install(new, on: host)
+                let done = try await host.start(
+                    ["mesh", "upgrade", "--local", "--ready-within", "60"], as: "upgrade"
+                )
+                .outcome(within: .seconds(300))
+                try #require(done.isSuccess, "\(done)")
+                let after = try await instances(host)
+                #expect(!after.isEmpty && Set(after.map { $0["workload_pid"].number }) == programs)
+                #expect(
+                    after.allSatisfy { UpgradeLoad.runs($0["sidecar_pid"].number, new + "/mesh-sidecar") })
+                try await check(versions: versions)
+            }
+            // The new launcher opens the same volume and states.
+            try await a.type("restart", "web", "cache", "client")
+            try await check(versions: [version, version])
+            for host in hosts { await host.stopHard() }
+        }
+    }
+}
