@@ -66,7 +66,7 @@ struct Mesh: ParsableCommand {
             BundleVerb.self, Version.self,
             Flows.self, Edges.self, Explain.self, Ping.self, Forward.self, SiteNoun.self, Tap.self,
             Trace.self, Whois.self, DrillNoun.self,
-            Upgrade.self, Config.self, Reload.self, Shutdown.self, Trust.self, IdentityNoun.self,
+            Upgrade.self, Eject.self, Config.self, Reload.self, Shutdown.self, Trust.self, IdentityNoun.self,
             NodeNoun.self, Completion.self,
         ] + CommandList.olderSpellings)
 }

@@ -111,7 +111,7 @@ extension ComposeService {
         let value = entry.value
         var source = Volume.Source.named(
             try value.checked { () throws(ConfigurationError) in
-                try ConfigurationGrammar.volumeName(volumeName(entry))
+                try ConfigurationGrammar.volumeName(project.volumeName(entry))
             })
         let driver = try value["driver"]?.string("driver") ?? "local"
         guard driver == "local" || driver.isEmpty else {
@@ -138,12 +138,6 @@ extension ComposeService {
                 fix: "mount it there, and write its directory in place of the volume")
         }
         return source
-    }
-
-    /// `data`, though compose calls it `shop_data` on a host that all projects share.
-    private func volumeName(_ entry: ComposeValue.Entry) -> String {
-        let name = entry.value["name"]?.text ?? entry.value["external"]?["name"]?.text ?? entry.key
-        return name == "\(project.name)_\(entry.key)" ? entry.key : name
     }
 
     /// Why a program of an image isn't shown what lies there; nil where it is.

@@ -8,7 +8,7 @@ struct ImageDocument {
     let digest: String
     let bytes: UInt64
     let hasZstdLayers: Bool
-    private let configuration: JSON
+    let configuration: JSON
 
     /// Reads the image that a layout has by the tag `image`.
     init(in layout: String) throws(Complaint) {

@@ -29,9 +29,9 @@ enum CommandList {
           volume              List, copy, move, back up and restore volumes.
 
         MORE:
-          watching:  top page history alerts metrics records bundle version
-          network:   flows edges explain ping forward site tap trace whois drill
-          setup:     upgrade config reload shutdown trust identity node completion
+          watch:    top page history alerts metrics records bundle version
+          network:  flows edges explain ping forward site tap trace whois drill
+          setup:    upgrade eject config reload shutdown trust identity node completion
 
         mesh help COMMAND explains one command, and mesh help all lists all of them.
 

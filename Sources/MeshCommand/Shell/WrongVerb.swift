@@ -72,6 +72,7 @@ enum WrongVerb {
             ),
             (["pull"], "use mesh image pull NAME, or mesh apply --pull for all images of a compose file"),
             (["build"], "mesh apply --build builds the images of a compose file"),
+            (["migrate", "uninstall"], "mesh eject hands a compose project and its volumes to docker"),
             (["images"], "use mesh image list"),
             (["rmi"], "use mesh image remove NAME"),
             (["load"], "use mesh image import FILE"),

@@ -58,7 +58,7 @@ struct BuildTests {
     }
 
     /// What buildah keeps is gone with the test.
-    private func storage(_ mesh: Mesh) throws -> [String: String] {
+    func storage(_ mesh: Mesh) throws -> [String: String] {
         let lines = """
             [storage]
             driver = "vfs"

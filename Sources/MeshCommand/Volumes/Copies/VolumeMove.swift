@@ -44,7 +44,7 @@ struct VolumeMove: Verb {
         return Answer(text: (options.json ? "\(facts)" : Table.visible("\(group.title): \(outcome)")) + "\n")
     }
 
-    private static func objection(_ sheet: HostSheet, _ group: VolumeGroup, _ hosts: DomainHosts) throws
+    static func objection(_ sheet: HostSheet, _ group: VolumeGroup, _ hosts: DomainHosts) throws
         -> String
     {
         if try !HostDuty.isAlive(sheet.host, hosts) { return "it doesn't answer" }

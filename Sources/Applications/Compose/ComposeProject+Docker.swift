@@ -1,0 +1,39 @@
+// The names that docker compose gives to the parts of a project, beside mesh's.
+
+extension ComposeProject {
+    package struct NamedVolume: Sendable {
+        /// Below `volumes:`.
+        package let key: String
+        package let meshName: String
+        package let dockerName: String
+        package let isExternal: Bool
+    }
+
+    package var dockerName: String { ComposeProject.normalized(name) }
+
+    /// Without those that `driver_opts` makes a folder of the host's, or one in memory.
+    package var namedVolumes: [NamedVolume] {
+        (root["volumes"]?.entries ?? []).compactMap { entry in
+            let (options, external) = (entry.value["driver_opts"], entry.value["external"])
+            guard (options?["type"]?.text ?? options?["o"]?.text ?? "").isEmpty else { return nil }
+            let isExternal = external?["name"] != nil || (try? external?.flag("external")) == true
+            let given = entry.value["name"]?.text ?? external?["name"]?.text
+            return NamedVolume(
+                key: entry.key, meshName: volumeName(entry),
+                dockerName: given ?? (isExternal ? entry.key : "\(dockerName)_\(entry.key)"),
+                isExternal: isExternal)
+        }
+    }
+
+    /// `data`, though compose calls it `shop_data` on a host that all projects share.
+    func volumeName(_ entry: ComposeValue.Entry) -> String {
+        let given = entry.value["name"]?.text ?? entry.value["external"]?["name"]?.text ?? entry.key
+        return given == "\(name)_\(entry.key)" ? entry.key : given
+    }
+
+    /// The names of the image that a service builds without naming it: Compose 2 joins by `-`, Compose 1 by `_`.
+    package func builtImageNames(of service: String) -> [String] {
+        guard root["services"]?[service]?["image"] == nil else { return [] }
+        return ["-", "_"].map { (dockerName + $0 + service).lowercased() + ":latest" }
+    }
+}

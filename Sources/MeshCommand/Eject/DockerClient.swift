@@ -1,0 +1,71 @@
+// The program `docker`, and with it whichever engine the user's own settings lead to.
+
+import Glibc
+
+struct DockerClient {
+    private let command: [String]
+
+    /// Fails unless the engine answers.
+    init(_ line: String) throws(Complaint) {
+        command = Spelling.words(line)
+        let path = getenv("PATH").map { String(cString: $0) } ?? ""
+        guard let program = command.first, ProgramSearch.find(program, folder: ".", searchPath: path) != nil
+        else {
+            throw Complaint(
+                "\"\(command.first ?? "")\" isn't installed, so nothing was changed",
+                fix: "install docker, or name its program by --docker")
+        }
+        let run = try ToolRun.run(command + ["version"])
+        guard run.hasSucceeded else {
+            throw Complaint(
+                "docker doesn't answer, so nothing was changed: \(ImageTrouble.lastWords(run.complaints))",
+                fix: "start its engine; where it takes root, add --docker 'sudo docker'")
+        }
+    }
+
+    /// - Returns: the lines of its output.
+    @discardableResult
+    func run(_ words: [String], through pipe: ToolRun.Pipe? = nil) throws(Complaint) -> [String] {
+        let run = try ToolRun.run(command + words, through: pipe)
+        guard run.hasSucceeded else {
+            throw Complaint(
+                "docker \(words[0]) has failed: \(ImageTrouble.lastWords(run.complaints))",
+                fix: "mend that, and repeat the command")
+        }
+        return String(decoding: run.output, as: UTF8.self).split(separator: "\n").map(String.init)
+    }
+
+    /// Runs docker on the output of another program, without a file between them. Both have to succeed.
+    func feed(_ words: [String], from source: Source) throws(Complaint) {
+        let pipe = ToolRun.Pipe(STDOUT_FILENO) { (output: Int32) throws(Complaint) in
+            try run(words, through: ToolRun.Pipe(STDIN_FILENO) { DockerClient.pass(output, to: $0) })
+        }
+        let read: ToolRun
+        switch source {
+        case .files(let options):
+            read = try InsideRun.run(["tar", "--create", "--numeric-owner"] + options, through: pipe)
+        case .docker(let words): read = try ToolRun.run(command + words, through: pipe)
+        }
+        guard read.hasSucceeded else {
+            throw Complaint(
+                "the files can't be read: \(ImageTrouble.lastWords(read.complaints))",
+                fix: "mend that, and repeat the command")
+        }
+    }
+
+    enum Source {
+        /// Options of tar, which sees the owners that files have inside their images.
+        case files([String])
+        case docker([String])
+    }
+
+    /// Until either side ends; its exit code tells why.
+    private static func pass(_ output: Int32, to input: Int32) {
+        var buffer = [UInt8](repeating: 0, count: 1 << 16)
+        while true {
+            let count = read(output, &buffer, buffer.count)
+            if count < 0, errno == EINTR { continue }
+            guard count > 0, writeAll(input, Array(buffer[..<count])) else { return }
+        }
+    }
+}

@@ -1,0 +1,81 @@
+// One of mesh's images, handed to docker as the archive that `docker save` would write. Its layers are read where they lie.
+
+import Glibc
+import Primitives
+import SidecarProtocol
+
+struct DockerImage {
+    let name: ImageName
+    /// The one that the project runs; nil for whichever has the name.
+    let digest: String?
+    /// The names by which docker compose looks for it.
+    var tags: [String]
+
+    /// From another host, where this one has never run it. Nil where none has it.
+    func stored(in paths: MeshPaths) -> StoredImage? {
+        let store = ImageStore(paths: paths)
+        guard let digest else { return store.image(name) }
+        if let image = store.image(name, digest: digest) { return image }
+        var source = ImageSource(of: name)
+        source.domain = DomainImages(digest, paths)
+        guard source.domain != nil else { return store.image(name) }
+        return try? store.bring(source, as: name, takesName: store.image(name) == nil)
+    }
+
+    /// - Parameter scratch: an empty folder for two small files, which is left empty.
+    func load(_ image: StoredImage, by docker: DockerClient, scratch: String, _ paths: MeshPaths)
+        throws(Complaint)
+    {
+        var layout = "\(paths.imageLayoutsFolder)/\(image.hash)"
+        let converted = "\(paths.comingImagesFolder)/\(getpid()).gzip"
+        defer {
+            _ = try? ToolRun.run(
+                ["rm", "-rf", "--", converted] + entries(of: scratch).map { "\(scratch)/\($0)" })
+        }
+        // Docker reads zstd from version 23 on.
+        if try ImageDocument(in: layout).hasZstdLayers {
+            try ImageSource(place: "oci:\(layout):image", title: image.title).copy(
+                into: converted, options: ["--dest-compress-format", "gzip", "--dest-compress-level", "1"])
+            layout = converted
+        }
+        let document = try ImageDocument(in: layout)
+        // The manifest and the configuration come first.
+        let layers = ImageDocument.blobs(in: layout).dropFirst(2).map {
+            String($0.dropFirst("sha256:".count))
+        }
+        let manifest = JSON.object([
+            "Config": .text("config.json"), "RepoTags": .list(tags.map(JSON.text)),
+            "Layers": .list(layers.map(JSON.text)),
+        ])
+        try ComposeNeeds.write(Array("[\(manifest)]".utf8), to: scratch + "/manifest.json")
+        try ComposeNeeds.write(
+            Array("\(DockerImage.completed(document.configuration, image))".utf8),
+            to: scratch + "/config.json")
+        try docker.feed(
+            ["load", "--quiet"],
+            from: .files(
+                [
+                    "--directory", scratch, "manifest.json", "config.json", "--directory",
+                    layout + "/blobs/sha256",
+                ]
+                    + Set(layers).sorted()))
+    }
+
+    /// With the parts that only docker's format has: the health check, and the list of volumes that Compose 1 reads.
+    private static func completed(_ configuration: JSON, _ image: StoredImage) -> JSON {
+        var config = configuration["config"]
+        if let check = image.healthCheck, case .command(let words) = check.test {
+            func time(_ span: MonotonicTime.Span) -> JSON { .number(Int(clamping: span.nanoseconds)) }
+            config = config.adding([
+                "Healthcheck": .object([
+                    "Test": .list((["CMD"] + words).map(JSON.text)), "Interval": time(check.interval),
+                    "Timeout": time(check.timeout), "StartPeriod": time(check.startPeriod),
+                    "Retries": .number(Int(check.retries)),
+                ])
+            ])
+        }
+        return configuration.adding([
+            "config": config, "container_config": .object(["Volumes": config["Volumes"]]),
+        ])
+    }
+}

@@ -1,0 +1,169 @@
+// Copies of mesh's volumes in a docker engine.
+//
+// Theory of operation
+//
+//   The files travel as a tar stream into a container that never runs, so the engine gives them their owners, wherever it runs
+//   and whichever ids it has. A copy is labelled with a hash of the original's listing: while that is unchanged, the copy is left
+//   alone, whatever docker's programs have written since. An empty volume `mesh-unfinished.NAME` exists for as long as NAME is
+//   being filled, so that a later run never takes half a copy for a whole one.
+
+import Applications
+import SidecarProtocol
+
+struct DockerVolumes {
+    enum State { case missing, current, other }
+
+    let docker: DockerClient
+    /// As docker compose calls it.
+    let project: String
+
+    private static let unfinished = "mesh-unfinished."
+    private static let emptyImage = "mesh-eject:empty"
+    private static let composeLabel = "com.docker.compose."
+
+    private var ownLabel: String { "mesh.eject=\(project)" }
+
+    private func volumes(labelled label: String? = nil) throws(Complaint) -> [String] {
+        try docker.run(["volume", "ls", "--quiet"] + (label.map { ["--filter", "label=\($0)"] } ?? []))
+    }
+
+    private func containers(_ filters: String...) throws(Complaint) -> [String] {
+        try docker.run(["ps", "--all", "--format", "{{.Names}}"] + filters.flatMap { ["--filter", $0] })
+    }
+
+    // MARK: Looking
+
+    func state(of volume: EjectedVolume) throws(Complaint) -> State {
+        let all = try volumes()
+        guard all.contains(volume.name), !all.contains(DockerVolumes.unfinished + volume.name) else {
+            return .missing
+        }
+        guard volume.move == nil else { return .other }
+        return try volumes(labelled: try contentLabel(of: volume)).contains(volume.name) ? .current : .other
+    }
+
+    private func contentLabel(of volume: EjectedVolume) throws(Complaint) -> String {
+        let script = "cd \"$1\" && find . -printf '%P %y %s %T@ %m %U:%G\\0' | LC_ALL=C sort -z | sha256sum"
+        let run = try InsideRun.run(["sh", "-c", script, "sh", volume.folder])
+        guard run.hasSucceeded else {
+            throw Complaint(
+                "\(volume.title) can't be read: \(ImageTrouble.lastWords(run.complaints))",
+                fix: "see mesh volume list")
+        }
+        return "mesh.content=" + String(decoding: run.output.prefix(64), as: UTF8.self)
+    }
+
+    /// Fails where docker would use another volume than the copy, or wouldn't give up the one that it has.
+    func refuseObstacles(to volume: EjectedVolume, isReplaced: Bool) throws(Complaint) {
+        var users = isReplaced ? try containers("volume=\(volume.name)") : []
+        if let mount = volume.unnamed { users += try containers(of: mount) }
+        let own = try containers("label=\(ownLabel)") + containers(placeholderFilter)
+        if let user = users.first(where: { !own.contains($0) }) {
+            throw Complaint(
+                "docker's container \(user) is in the way of \(volume.title)",
+                fix: "remove it by docker compose down, without --volumes")
+        }
+        let kind = ["volume", "inspect", "--format", "{{.Driver}} {{len .Options}}", volume.name]
+        guard isReplaced, try docker.run(kind) != ["local 0"] else { return }
+        throw Complaint(
+            "docker's volume \(volume.name) has a driver or options, which a copy would lack",
+            fix: "fill it from a file of mesh volume backup \(volume.title), or give the volume another name")
+    }
+
+    // MARK: Copying
+
+    func copy(_ volume: EjectedVolume) throws(Complaint) {
+        let labels = volume.key.map { ["project=\(project)", "volume=\($0)"] } ?? []
+        try fill(
+            volume.name,
+            labels: labels.map { DockerVolumes.composeLabel + $0 } + [try contentLabel(of: volume)],
+            from: .files([
+                "--format=posix", "--xattrs", "--xattrs-include=*", "--xattrs-exclude=security.selinux",
+                "--transform=s,^\\.,volume,S", "--directory", volume.folder, ".",
+            ]))
+    }
+
+    /// Gives the files of docker's volume another name.
+    func setAside(_ name: String, as other: String) throws(Complaint) {
+        try fill(
+            other, labels: [], from: .docker(["cp", try holder(of: name, labels: []) + ":/volume", "-"]))
+        try remove(name)
+    }
+
+    func remove(_ name: String) throws(Complaint) {
+        for container in try containers("volume=\(name)", placeholderFilter) {
+            try docker.run(["rm", container])
+        }
+        try docker.run(["volume", "rm", name])
+    }
+
+    private func fill(_ name: String, labels: [String], from source: DockerClient.Source) throws(Complaint) {
+        guard try !volumes().contains(name) else {
+            throw Complaint("docker has made a volume \(name) meanwhile", fix: "repeat the command")
+        }
+        try docker.run(["volume", "create", "--label", ownLabel, DockerVolumes.unfinished + name])
+        // Unpacked anywhere but at the root, links that lead upwards would be refused.
+        try docker.feed(["cp", "-", try holder(of: name, labels: labels) + ":/"], from: source)
+        try docker.run(["volume", "rm", DockerVolumes.unfinished + name])
+        try clean()
+    }
+
+    /// A container without a program that has the volume at `/volume`, and makes it if need be.
+    private func holder(of name: String, labels: [String]) throws(Complaint) -> String {
+        if try docker.run(["images", "--quiet", DockerVolumes.emptyImage]).isEmpty {
+            try docker.feed(
+                ["import", "-", DockerVolumes.emptyImage], from: .files(["--files-from", "/dev/null"]))
+        }
+        let mount = DockerVolumes.mount(name, at: "/volume") + labels.map { ",volume-label=\($0)" }.joined()
+        let words = ["create", "--network", "none", "--label", ownLabel, "--mount", mount]
+        return try docker.run(words + [DockerVolumes.emptyImage, "none"]).last ?? ""
+    }
+
+    private static func mount(_ name: String, at target: String) -> String {
+        "type=volume,source=\(name),target=\(target),volume-nocopy"
+    }
+
+    /// Removes the helpers and the half copies of this run, and of one that was killed.
+    func clean() throws(Complaint) {
+        for container in try containers("label=\(ownLabel)") { try docker.run(["rm", container]) }
+        for mark in try volumes(labelled: ownLabel) where mark.hasPrefix(DockerVolumes.unfinished) {
+            try docker.run([
+                "volume", "rm", "--force", String(mark.dropFirst(DockerVolumes.unfinished.count)),
+            ])
+            try docker.run(["volume", "rm", mark])
+        }
+        // Another project's run may be using it.
+        _ = try? docker.run(["rmi", DockerVolumes.emptyImage])
+    }
+
+    // MARK: Volumes without a name
+
+    private var placeholderFilter: String { "label=\(DockerVolumes.composeLabel)config-hash=mesh-eject" }
+
+    private func containers(of mount: EjectedVolume.Mount) throws(Complaint) -> [String] {
+        let label = "label=" + DockerVolumes.composeLabel
+        return try containers(
+            "\(label)project=\(project)", "\(label)service=\(mount.service)",
+            "\(label)container-number=\(mount.instance)")
+    }
+
+    /// docker compose finds such volumes only at the container that it replaces. So each instance gets one that never runs.
+    func addPlaceholders(for volumes: [EjectedVolume]) throws(Complaint) {
+        for first in volumes.compactMap(\.unnamed) {
+            guard try containers(of: first).isEmpty else { continue }
+            var words = ["create", "--name", "\(project)-\(first.service)-\(first.instance)"]
+            for label in [
+                "project=\(project)", "service=\(first.service)", "container-number=\(first.instance)",
+                "oneoff=False", "version=2.0.0", "config-hash=mesh-eject",
+            ] { words += ["--label", DockerVolumes.composeLabel + label] }
+            for volume in volumes {
+                guard let mount = volume.unnamed, mount.service == first.service,
+                    mount.instance == first.instance
+                else { continue }
+                words += ["--mount", DockerVolumes.mount(volume.name, at: mount.target)]
+            }
+            try docker.run(
+                words + ["--network", "none", "--entrypoint", "/type-docker-compose-up", first.image])
+        }
+    }
+}

@@ -1,0 +1,232 @@
+// The way out: a compose project goes from mesh to docker.
+//
+// Theory of operation
+//
+//   Every obstacle that can be known is found before anything changes. Images go first, while the services still run. Then the
+//   services stop, and their volumes come to this host and are copied. If that fails, the copies of this run are removed, and the
+//   services go on in mesh. mesh's own volumes, images and orders stay in any case.
+
+import Applications
+import ArgumentParser
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct Eject: Verb {
+    static let configuration = CommandConfiguration(
+        abstract: "Stop a compose project, and hand its volumes and images to docker.",
+        discussion: """
+            Afterwards docker compose up runs the same file with the same data. Volumes on other hosts move to this one first. \
+            mesh keeps its own volumes as they are, and mesh apply goes on from those. Repeating the command copies nothing \
+            twice. If a copy fails, the services go on in mesh.
+
+            Exit codes: 0 docker compose can run it; 1 not so; 2 a file is wrong.
+            """)
+
+    @Argument(help: "Compose files of one project; by default that of this directory.", completion: .file())
+    var files: [String] = []
+
+    @Flag(help: "Say what would be done, and change nothing.") var dryRun = false
+
+    @Flag(
+        help:
+            "Where docker has another volume of the same name, keep that under a new name, and take its place."
+    )
+    var replace = false
+
+    @Flag(help: "Copy the volumes of this host alone, and move none.") var local = false
+
+    @Option(help: ArgumentHelp("How docker is run, such as 'sudo docker'.", valueName: "command"))
+    var docker = "docker"
+
+    @OptionGroup var compose: ComposeOptions
+    @OptionGroup var domain: DomainOption
+    @OptionGroup var options: ReportOptions
+
+    func answer() throws -> Answer {
+        let paths = options.place.paths
+        let applied = try AppliedFiles(files, trustDomain: domain.trustDomain, options: compose, place: paths)
+        guard let file = applied.compose else {
+            throw Complaint("none of these is a compose file", fix: "name one", exitCode: 2)
+        }
+        try file.refuseStrangers(in: paths)
+        let project = try EjectedProject(file, options.place, isLocal: local)
+        var ejection = Ejection(
+            project, to: try DockerClient(docker), paths, replaces: replace, isDry: dryRun)
+        try ejection.carryOut()
+        let notes = project.notes + ejection.notes
+        guard !options.json else {
+            let steps = ejection.steps.map {
+                JSON.object(["kind": .text($0.kind), "name": .text($0.name), "outcome": .text($0.outcome)])
+            }
+            let facts = JSON.object([
+                "project": .text(project.name), "done": .bool(!dryRun), "steps": .list(steps),
+                "notes": .list(notes.map(JSON.text)), "next": .text(next(file)),
+            ])
+            return Answer(text: "\(facts)\n")
+        }
+        let lines =
+            ejection.steps.map { "\($0.name): \($0.outcome)" } + notes.map { "note: \($0)" }
+            + [dryRun ? "Nothing was changed." : "Next: \(next(file))"]
+        return Answer(text: lines.map { Table.visible($0) + "\n" }.joined())
+    }
+
+    /// The same project in the words of docker compose.
+    private func next(_ file: AppliedCompose) -> String {
+        let named = files + compose.file
+        let isFound =
+            compose.file.isEmpty && named.count <= 1
+            && ComposeFolder.project(in: file.plan.project.folder) == file.source
+        var words = isFound && !named.isEmpty ? ["--project-directory", file.plan.project.folder] : []
+        if !isFound { words += named.flatMap { ["-f", $0] } }
+        if compose.projectName != nil { words += ["-p", file.plan.project.dockerName] }
+        words +=
+            compose.envFile.flatMap { ["--env-file", $0] } + compose.profile.flatMap { ["--profile", $0] }
+        let quoted = words.map { word in
+            word.allSatisfy { $0.isLetter || $0.isNumber || "/._-".contains($0) }
+                ? word : "'\(word.replacing("'", with: "'\\''"))'"
+        }
+        return ([docker, "compose"] + quoted + ["up", "-d"]).joined(separator: " ")
+    }
+}
+
+private struct Ejection {
+    private(set) var steps: [(kind: String, name: String, outcome: String)] = []
+    private(set) var notes: [String] = []
+    private let project: EjectedProject
+    private let engine: DockerVolumes
+    private let paths: MeshPaths
+    private let replaces: Bool
+    private let isDry: Bool
+    /// Docker's volumes that this run has made.
+    private var made: [String] = []
+
+    init(_ project: EjectedProject, to docker: DockerClient, _ paths: MeshPaths, replaces: Bool, isDry: Bool)
+    {
+        (self.project, self.paths, self.replaces, self.isDry) = (project, paths, replaces, isDry)
+        engine = DockerVolumes(docker: docker, project: project.name)
+    }
+
+    private mutating func tell(_ kind: String, _ name: String, _ outcome: String) {
+        steps.append((kind, name, (isDry ? "would be " : "is ") + outcome))
+    }
+
+    mutating func carryOut() throws {
+        let scratch = paths.runtime + "/eject"
+        let lock = isDry ? -1 : try Ejection.lock(scratch)
+        defer { if lock >= 0 { close(lock) } }
+        var open: [(volume: EjectedVolume, isReplaced: Bool)] = []
+        for volume in project.volumes {
+            var state = try engine.state(of: volume)
+            // Programs write when they stop.
+            if state == .current, !project.running.isEmpty { state = .other }
+            guard state != .current else {
+                steps.append(("volume", volume.title, "is in docker's volume \(volume.name) already"))
+                continue
+            }
+            guard state == .missing || replaces else {
+                throw Complaint(
+                    "docker has a volume \(volume.name), which may hold other data than \(volume.title)",
+                    fix: "--replace keeps it under another name, and copies mesh's in its place")
+            }
+            try engine.refuseObstacles(to: volume, isReplaced: state == .other)
+            open.append((volume, state == .other))
+        }
+        if !isDry { try engine.clean() }
+        // Once the project has gone over, docker's images may be newer than mesh's.
+        try loadImages(scratch, all: replaces || !open.isEmpty || !project.running.isEmpty)
+        do {
+            try stop()
+            try gather()
+            for (volume, isReplaced) in open { try copy(volume, isReplaced: isReplaced) }
+            if !isDry { try engine.addPlaceholders(for: project.volumes) }
+        } catch {
+            throw goBack(after: Complaint(error))
+        }
+    }
+
+    private static func lock(_ folder: String) throws(Complaint) -> Int32 {
+        try KeyFiles.makeFolder(ComposeFolder.folder(of: folder))
+        try KeyFiles.makeFolder(folder)
+        let file = Glibc.open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        guard flock(file, LOCK_EX | LOCK_NB) == 0 else {
+            throw Complaint("another mesh eject runs on this host", fix: "wait for its end")
+        }
+        return file
+    }
+
+    private mutating func loadImages(_ scratch: String, all: Bool) throws {
+        for image in project.images {
+            let tag = image.tags[0]
+            if !all, try !engine.docker.run(["images", "--quiet", tag]).isEmpty { continue }
+            if !isDry {
+                guard let stored = image.stored(in: paths) else {
+                    notes.append("mesh has no image \(tag), so docker will pull or build it")
+                    continue
+                }
+                try image.load(stored, by: engine.docker, scratch: scratch, paths)
+            }
+            tell("image", tag, "loaded into docker")
+        }
+    }
+
+    private mutating func stop() throws {
+        for (hosts, names) in project.running {
+            var outcomes = KeptOutcomes()
+            if !isDry { try OrderChange.stop.carryOut(names, hosts, &outcomes) }
+            for name in names { tell("service", name.description, "stopped") }
+        }
+        guard !isDry, !VolumeWriters(of: project.volumes.map(\.title), in: paths).launches.isEmpty else {
+            return
+        }
+        throw Complaint(
+            "another program still writes to the project's volumes, such as one of mesh run",
+            fix: "end it first: mesh status shows it")
+    }
+
+    private mutating func gather() throws {
+        guard let domain = project.domain, let own = ImageHost.ownName(paths) else { return }
+        for volume in project.volumes {
+            guard let former = volume.move else { continue }
+            // Its orders have changed since, and it may have come with another volume.
+            let group = try domain.group(withVolume: volume.title)
+            if !isDry, group.home != own { _ = try GroupMove(group, to: own, domain).carryOut() }
+            tell("move", volume.title, "moved here from \(former.home)")
+        }
+    }
+
+    private mutating func copy(_ volume: EjectedVolume, isReplaced: Bool) throws(Complaint) {
+        if isReplaced {
+            let other = "\(volume.name).before-\(WallClock.rfc3339(WallClock.now()).filter(\.isNumber))"
+            if !isDry { try engine.setAside(volume.name, as: other) }
+            tell("aside", volume.name, "kept as docker's volume \(other)")
+        }
+        if !isDry {
+            try engine.copy(volume)
+            made.append(volume.name)
+        }
+        tell("volume", volume.title, "copied to docker's volume \(volume.name)")
+    }
+
+    /// The copies would grow old once the services run again, and docker compose would start on a part of the data.
+    private func goBack(after failure: Complaint) -> Complaint {
+        var facts = steps.filter { $0.kind == "aside" }.map { "\($0.name) \($0.outcome)" }
+        do {
+            try engine.clean()
+            for name in made { try engine.remove(name) }
+        } catch { facts.append("docker may have parts of the volumes") }
+        do {
+            for (hosts, names) in project.running {
+                for name in names.flatMap({ [$0, $0.door] }) {
+                    guard case .run(let spec, true, let turn)? = try hosts.order(of: name)?.subject else {
+                        continue
+                    }
+                    try hosts.send(.run(spec, isStopped: false, turn: turn))
+                }
+            }
+            if !project.running.isEmpty { facts.append("the services go on in mesh") }
+        } catch { facts.append("mesh apply starts the services again") }
+        return Complaint(([failure.what] + facts).joined(separator: "; "), fix: failure.fix)
+    }
+}

@@ -1,0 +1,202 @@
+// All that mesh has of a compose project: its services, their images and their volumes, and the things that docker won't get.
+
+import Applications
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct EjectedVolume {
+    /// Where an instance has a volume that the file doesn't name.
+    struct Mount {
+        let service: String
+        /// From 1 on.
+        let instance: Int
+        let image: String
+        let target: String
+    }
+
+    let title: String
+    let folder: String
+    /// Docker's.
+    let name: String
+    /// Below `volumes:`, where docker compose would have made it.
+    var key: String?
+    var unnamed: Mount?
+    /// The group that has to come from another host first.
+    var move: VolumeGroup?
+}
+
+struct EjectedProject {
+    let name: String
+    private(set) var volumes: [EjectedVolume] = []
+    private(set) var images: [DockerImage] = []
+    /// The workloads that aren't stopped, by the orders that hold for them.
+    private(set) var running: [(hosts: DomainHosts, names: [WorkloadName])] = []
+    private(set) var notes: [String] = []
+    private(set) var domain: DomainHosts?
+
+    private let plan: ComposePlan
+    private let paths: MeshPaths
+    private let isLocal: Bool
+    private var groups: [VolumeGroup] = []
+
+    /// - Parameter isLocal: volumes of other hosts stay there.
+    init(_ compose: AppliedCompose, _ place: PlaceOptions, isLocal: Bool) throws {
+        (plan, name, paths, self.isLocal) = (
+            compose.plan, compose.plan.project.dockerName, place.paths, isLocal
+        )
+        if let runner = try RunnerClient.ofKept(place) {
+            domain = try DomainHosts(runner)
+            try domain?.waitUntilHeard()
+            groups = try domain?.groups() ?? []
+            for hosts in [DomainHosts(own: runner)] + [domain].compactMap({ $0 }) {
+                try addWork(hosts, compose)
+            }
+        }
+        for volume in plan.project.namedVolumes {
+            try add(volume.meshName, as: volume.dockerName, key: volume.isExternal ? nil : volume.key)
+        }
+        let claims = try domain?.all().map(\.sheet).filter { $0.host != ImageHost.ownName(paths) } ?? []
+        for workload in plan.workloads {
+            let id = workload.configuration.workload
+            let others = claims.filter { $0.claims.keys.contains { $0.workload == id } }.map(\.host)
+            for service in workload.services {
+                noteLosses(of: service, runningOn: others)
+                guard let image = addImage(of: service, in: id) else { continue }
+                try addUnnamedVolumes(of: service, in: workload, image, isElsewhere: !others.isEmpty)
+            }
+        }
+    }
+
+    private mutating func addWork(_ hosts: DomainHosts, _ compose: AppliedCompose) throws(Complaint) {
+        // Services of other profiles count, and so do those that the file has lost.
+        let known = (plan.project.root["services"]?.entries ?? []).map { ProgramName.label($0.key) }
+        let names = try hosts.placed().works.filter {
+            $0.isWanted && $0.workload.namespace == plan.namespace
+                && ($0.source == compose.source || known.contains($0.workload.name))
+        }.map(\.workload)
+        if let name = names.first(where: { !hosts.mayOperate($0) }) {
+            throw Complaint(
+                "this host has no operator's key for \(name)",
+                fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
+        }
+        if !names.isEmpty { running.append((hosts, names)) }
+    }
+
+    // MARK: Volumes
+
+    private mutating func add(
+        _ meshName: String, as name: String, key: String? = nil, unnamed: EjectedVolume.Mount? = nil
+    ) throws {
+        let title = "\(plan.namespace)/\(meshName)"
+        guard !volumes.contains(where: { $0.name == name }) else { return }
+        var volume = EjectedVolume(
+            title: title, folder: paths.volumeFolder(meshName, of: plan.namespace), name: name, key: key,
+            unnamed: unnamed)
+        let own = ImageHost.ownName(paths) ?? ""
+        if let domain, let group = groups.first(where: { $0.volumes.contains(title) && $0.home != own }) {
+            guard !isLocal else { return notes.append("\(title) stays on \(group.home)") }
+            _ = try GroupMove(group, to: own, domain)
+            let sheet = try HostDuty.sheet(of: own, domain)
+            guard group.candidates(among: try domain.all()).contains(own) else {
+                throw Complaint(
+                    "\(title) is on \(group.home), and this host can't have it: "
+                        + (try VolumeMove.objection(sheet, group, domain)),
+                    fix: "type this on \(group.home), or on each of the two with --local")
+            }
+            volume.move = group
+        } else if FileStatus(volume.folder) == nil {
+            return notes.append("this host has no data of \(title), so docker gets none")
+        }
+        volumes.append(volume)
+    }
+
+    private mutating func addUnnamedVolumes(
+        of service: ComposeWorkload, in workload: ComposeWorkload, _ image: DockerImage, isElsewhere: Bool
+    ) throws {
+        let (owner, mounts) = (service.configuration.workload, service.configuration.image.volumes)
+        let declared =
+            (image.digest.flatMap { ImageStore(paths: paths).image(image.name, digest: $0) }
+            ?? ImageStore(paths: paths).image(image.name))?.volumes
+        var targets = (declared ?? []).compactMap { try? ConfigurationGrammar.volumeTarget($0) }
+            .filter { target in !mounts.contains { $0.target == target } }
+        targets += mounts.filter {
+            $0.source == .named(ComposeWorkload.ImageVolume(owner: owner, target: $0.target).name)
+        }
+        .map(\.target)
+        if declared == nil, isElsewhere {
+            notes.append("volumes that only the image of \(owner) declares stay on the hosts that run it")
+        }
+        for target in targets.sorted() {
+            let meshName = ComposeWorkload.ImageVolume(owner: owner, target: target).name
+            func mount(_ instance: Int) -> EjectedVolume.Mount {
+                .init(service: service.service, instance: instance, image: image.tags[0], target: target)
+            }
+            guard !service.sharesVolumes, !mounts.contains(where: { $0.target == target }) else {
+                try add(meshName, as: "\(name)_\(meshName)", unnamed: mount(1))
+                continue
+            }
+            // Each instance has its own, among the changes to its image.
+            let changes = paths.keptChangesFolder(workload.configuration.workload)
+            let program = owner == workload.configuration.workload ? "" : "/programs/\(owner.name)"
+            let folders = entries(of: changes).compactMap { Int($0) }.sorted()
+                .map { MeshPaths.imageVolume(at: target, in: "\(changes)/\($0)\(program)") }
+                .filter { FileStatus($0) != nil }
+            for (instance, folder) in zip(1..., folders) {
+                let suffix = instance == 1 ? "" : ".\(instance)"
+                volumes.append(
+                    EjectedVolume(
+                        title: "\(target) of \(owner)\(suffix)", folder: folder,
+                        name: "\(name)_\(meshName)\(suffix)",
+                        unnamed: mount(instance)))
+            }
+            if isElsewhere {
+                notes.append("\(target) of \(owner) is no named volume, and stays on the hosts that run it")
+            }
+        }
+    }
+
+    // MARK: Images
+
+    private mutating func addImage(of service: ComposeWorkload, in workload: WorkloadName) -> DockerImage? {
+        guard let name = try? ImageName(parsing: service.configuration.image.name) else { return nil }
+        let built = plan.project.builtImageNames(of: service.service)
+        let image = DockerImage(
+            name: name, digest: StoredOrders.spec(of: workload, in: paths)?.images[name],
+            tags: built.isEmpty ? [name.familiar] : built)
+        // Only a registry can give docker an image by its digest.
+        if name.digest == nil, !images.contains(where: { $0.name == name }) { images.append(image) }
+        return image
+    }
+
+    // MARK: Notes
+
+    private mutating func noteLosses(of service: ComposeWorkload, runningOn others: [String]) {
+        let keys = plan.project.root["services"]?[service.service]?["x-mesh"]?.entries.map(\.key) ?? []
+        if !keys.isEmpty {
+            notes.append("docker ignores the x-mesh of \(service.service): \(keys.joined(separator: ", "))")
+        }
+        if service.configuration.hasState {
+            notes.append("the keys of \(service.service) stay in mesh's state, where docker can't read them")
+        }
+        for path in service.hostPaths.map(\.path) {
+            if !others.isEmpty {
+                notes.append("\(path) of \(others.joined(separator: ", ")) is no volume, and isn't copied")
+            } else if geteuid() != 0, EjectedProject.hasSubordinateOwners(path) {
+                notes.append(
+                    "files in \(path) belong to your subordinate ids, as rootless docker expects; "
+                        + "docs/LEAVING.md says how to convert them for an engine of root's")
+            }
+        }
+    }
+
+    /// 65534 stands for the host's other users.
+    private static func hasSubordinateOwners(_ path: String) -> Bool {
+        let words = [
+            "find", path, "-xdev", "-maxdepth", "3", "!", "-uid", "0", "!", "-uid", "65534", "-print",
+            "-quit",
+        ]
+        return (try? InsideRun.run(words))?.output.isEmpty == false
+    }
+}
