@@ -9,21 +9,28 @@ from world import Failure, run
 
 PROJECT = os.path.realpath(os.path.dirname(os.path.abspath(__file__)) + "/../..")
 BIN = os.path.realpath(os.environ.get("MESH_BIN", PROJECT + "/.build/debug"))
+RELEASED = os.environ.get("MESH_RELEASED", PROJECT + "/../shared/released/0e2c0e2") + "/../d400dae/bin.tar.xz"
 
 
 def make_packages(folder):
-    """Of this version and of the next, which differs by its number alone."""
-    said = run([PROJECT + "/Deploy/deb", "1.0"], env={**os.environ, "MESH_BIN": BIN, "MESH_DEB_COMPRESSION": "none"})
+    """Of this version; of the next, which differs by its number alone; and of the executables of 0.1.0, if they are there."""
+    said = run([PROJECT + "/Deploy/deb"], env={**os.environ, "MESH_BIN": BIN, "MESH_DEB_COMPRESSION": "none"})
     found = re.match(r"(.*\.deb): ", said.stdout.splitlines()[-1] if said.stdout else "")
     if said.returncode != 0 or not found:
         raise Failure(f"no package was made: {said.stdout}")
-    first = f"{folder}/mesh.deb"
+    first, tree = f"{folder}/mesh.deb", f"{folder}/tree"
     shutil.move(f"{PROJECT}/{found.group(1)}", first)
-    subprocess.run(["dpkg-deb", "-R", first, folder + "/next"], check=True)
-    subprocess.run(["sed", "-i", "s/^Version: .*/Version: 1.1/", folder + "/next/DEBIAN/control"], check=True)
-    subprocess.run(["dpkg-deb", "-Znone", "-b", folder + "/next", folder + "/mesh-next.deb"], check=True,
-                   stdout=subprocess.DEVNULL)
-    shutil.rmtree(folder + "/next")
+    subprocess.run(["dpkg-deb", "-R", first, tree], check=True)
+
+    def pack(name, version):
+        subprocess.run(["sed", "-i", f"s/^Version: \\(.*\\)/Version: {version}/", tree + "/DEBIAN/control"], check=True)
+        subprocess.run(["dpkg-deb", "-Znone", "-b", tree, f"{folder}/{name}"], check=True, stdout=subprocess.DEVNULL)
+
+    pack("mesh-next.deb", r"\1.1")
+    if os.path.exists(RELEASED):
+        subprocess.run(["tar", "-xf", RELEASED, "-C", tree + "/usr/bin"], check=True)
+        pack("mesh-released.deb", "0.1.0+20261224031811")
+    shutil.rmtree(tree)
 
 
 def runtime_into(root):
