@@ -21,6 +21,14 @@ let house: [SwiftSetting] =
 let simulated: [SwiftSetting] =
     common + [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
 
+/// Optimization takes seven eighths of a module's compilation, most of it to specialize the standard library's collections. No byte
+/// of a connection passes these modules, so they are optimized for size.
+let small: [SwiftSetting] = house + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
+
+/// The command line mostly waits for other processes. A loop over the bytes of large input belongs into another module.
+let unoptimized: [SwiftSetting] =
+    house + [.unsafeFlags(["-Onone", "-assert-config", "Release"], .when(configuration: .release))]
+
 #if arch(arm64)
     let multiarch = "aarch64-linux-gnu"
 #else
@@ -79,7 +87,7 @@ let package = Package(
         .target(name: "Rendezvous", dependencies: ["Primitives"], swiftSettings: simulated),
 
         // Which host of a domain runs what.
-        .target(name: "Placement", dependencies: ["Primitives", "SidecarProtocol"], swiftSettings: house),
+        .target(name: "Placement", dependencies: ["Primitives", "SidecarProtocol"], swiftSettings: small),
 
         // Files and processes, for all shells.
         .target(name: "SystemIO", dependencies: ["CLinuxShims"], swiftSettings: house),
@@ -105,21 +113,21 @@ let package = Package(
             dependencies: [
                 "Primitives", "SidecarProtocol", "SystemIO", "Transport", "Rendezvous", "CLinuxShims",
                 .product(name: "Logging", package: "swift-log"),
-            ] + nio, swiftSettings: house),
+            ] + nio, swiftSettings: small),
         // A state's folder on a disk, for the sidecar and for `mesh state`.
-        .target(name: "StateFiles", dependencies: ["ReplicatedState"], swiftSettings: house),
+        .target(name: "StateFiles", dependencies: ["ReplicatedState"], swiftSettings: small),
         .target(
             name: "Launcher",
             dependencies: ["Primitives", "SidecarProtocol", "SystemIO", "CNetlink", "CLinuxShims"],
-            swiftSettings: house),
+            swiftSettings: small),
         // Readers of other tools' files, for `mesh apply`. Pure.
         .target(
-            name: "Applications", dependencies: ["Primitives", "SidecarProtocol"], swiftSettings: house),
+            name: "Applications", dependencies: ["Primitives", "SidecarProtocol"], swiftSettings: small),
         // Starts and keeps a host's workloads.
         .target(
             name: "Runner",
             dependencies: ["Placement", "Primitives", "SidecarProtocol", "SystemIO", "CLinuxShims"],
-            swiftSettings: house),
+            swiftSettings: small),
         .target(
             name: "MeshCommand",
             dependencies: [
@@ -127,7 +135,7 @@ let package = Package(
                 "SystemIO", "CLinuxShims",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Yams", package: "Yams"),
-            ], swiftSettings: house),
+            ], swiftSettings: unoptimized),
 
         // The executables: mains of a few lines.
         .executableTarget(
@@ -286,3 +294,8 @@ let package = Package(
             exclude: ["Snapshots/help.txt", "Compose/compose-config.py"], swiftSettings: house),
     ]
 )
+
+/// `Scripts/build` leaves the tests' own programs out. One build then makes all five executables, and compiles their modules side by side.
+if Context.environment["MESH_BUILD_PRODUCTS"] == "1" {
+    package.targets.removeAll { $0.isTest || $0.path?.hasPrefix("Tests/") == true }
+}
