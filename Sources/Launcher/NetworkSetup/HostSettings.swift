@@ -10,7 +10,7 @@ struct HostSettings {
     private static let reuse = "ipv4/tcp_tw_reuse"
     private static let waitingMaximum = "ipv4/tcp_max_tw_buckets"
 
-    /// The kernel itself passes on the sizes of buffers and the congestion control.
+    /// The kernel itself passes on the sizes of buffers.
     private static let paths = [
         "core/somaxconn", portRange, "ipv4/ip_local_reserved_ports", "ipv4/ip_nonlocal_bind",
         "ipv4/tcp_keepalive_time", "ipv4/tcp_keepalive_intvl", "ipv4/tcp_keepalive_probes",

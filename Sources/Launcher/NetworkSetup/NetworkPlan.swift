@@ -196,7 +196,11 @@ package struct NetworkPlan: Equatable, Sendable {
     /// - Parameter pingGroups: group ids of user namespace A.
     package static func settings(_ space: Space, pingGroups: ClosedRange<UInt32>) -> [Setting] {
         // A new namespace may inherit the host's forwarding.
-        let common = [Setting(path: "net/ipv4/ip_forward", value: "0")]
+        let common = [
+            Setting(path: "net/ipv4/ip_forward", value: "0"),
+            // A connection here ends at the sidecar, so nothing is lost or queued on its way, and BBR's pacing would only cost time.
+            Setting(path: "net/ipv4/tcp_congestion_control", value: "reno", isOptional: true),
+        ]
         switch space {
         // Deliveries come from the callers' ports, which those use again within a second.
         case .mesh: return common + [Setting(path: "net/ipv4/tcp_tw_reuse", value: "1", isOptional: true)]

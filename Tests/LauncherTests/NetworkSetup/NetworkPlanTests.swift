@@ -87,10 +87,11 @@ struct NetworkPlanTests {
     func settings() {
         let mesh = NetworkPlan.settings(.mesh, pingGroups: 0...0).map { "\($0.path)=\($0.value)" }
         let workload = NetworkPlan.settings(.workload, pingGroups: 0...5).map { "\($0.path)=\($0.value)" }
-        #expect(mesh == ["net/ipv4/ip_forward=0", "net/ipv4/tcp_tw_reuse=1"])
+        let common = ["net/ipv4/ip_forward=0", "net/ipv4/tcp_congestion_control=reno"]
+        #expect(mesh == common + ["net/ipv4/tcp_tw_reuse=1"])
         #expect(
-            workload == [
-                "net/ipv4/ip_forward=0", "net/ipv4/ip_unprivileged_port_start=0",
+            workload == common + [
+                "net/ipv4/ip_unprivileged_port_start=0",
                 "net/ipv4/ping_group_range=0 5",
             ])
     }

@@ -59,6 +59,7 @@ struct AddressTests {
                 "nameserver 127.0.0.53\nnameserver 127.0.0.1\n", to: "resolv.conf")
             let inside = """
                 cd /proc/sys/net; cat core/somaxconn ipv4/tcp_keepalive_time ipv4/ip_local_port_range ipv4/tcp_tw_reuse
+                cat ipv4/tcp_congestion_control
                 ip -4 -o addr show scope global | cut -d' ' -f2; ip route show default | cut -d' ' -f5
                 for way in @127.0.0.53 '@127.0.0.1 +tcp' +tcp; do dig +short $way web.mesh | cut -d. -f1,2; done
                 """
@@ -69,7 +70,8 @@ struct AddressTests {
                 """
             let seen = try await a.start(["sh", "-c", script, inside], as: "web").outcome()
             #expect(
-                seen.output == "16000\n60\n10000\t65000\n1\neth0\neth0\n10.198\n10.198\n10.198\n", "\(seen)")
+                seen.output == "16000\n60\n10000\t65000\n1\nreno\neth0\neth0\n10.198\n10.198\n10.198\n",
+                "\(seen)")
         }
     }
 
