@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import Primitives
+import SidecarProtocol
 
 struct Ending {
     /// How long a sidecar may take to close its flows and records, in nanoseconds.
@@ -52,6 +53,7 @@ struct Ending {
 
     private func reapAll() {
         var deadline = Clock.nanoseconds() &+ Ending.patience
+        if supervisor.sidecar.children.has(.state) { deadline &+= Limits.stateClosingSpan.nanoseconds }
         var wasKilled = false
         var status: Int32 = 0
         while true {

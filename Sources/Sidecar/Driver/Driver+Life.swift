@@ -152,7 +152,7 @@ extension Driver {
         exit(1)
     }
 
-    /// Closes flows, sessions and records in order, in less than three seconds.
+    /// Closes flows, sessions and records in order, in less than three seconds unless the state is still at work.
     func finish() {
         guard stage != .stopping, !isSettling else { return }
         // A program may have connected, written and exited before this process, or the stack, saw any of it.

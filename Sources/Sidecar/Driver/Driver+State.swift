@@ -92,7 +92,7 @@ extension Driver {
             tellLauncher(.refused(text))
         case .troubled(let trouble): stateTrouble = trouble
         case .log(let level, let text): logger.log(level: Logger.Level(level), "\(text)")
-        case .began, .failed, .role, .startScripts, .endScripts: break
+        case .began, .failed, .role, .startScripts, .endScripts, .working: break
         }
     }
 

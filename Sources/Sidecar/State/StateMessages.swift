@@ -71,6 +71,8 @@ enum StateProcessReport: Equatable {
     /// With the channel of the process that runs scripts.
     case startScripts
     case endScripts
+    /// Each second in which the process computes, so that a sidecar that ends waits for it.
+    case working
 
     /// Of both enums. The launcher starts the installed executable, which may be of another release than the sidecar.
     static let version: UInt64 = 1
@@ -138,6 +140,7 @@ extension StateProcessReport {
         case .role(let role): .init(10, role.map { [field($0)] } ?? [])
         case .startScripts: .init(11)
         case .endScripts: .init(12)
+        case .working: .init(13)
         }
     }
 
@@ -165,6 +168,7 @@ extension StateProcessReport {
             case (10, 0...1): .role(fields.first.map(line))
             case (11, 0): .startScripts
             case (12, 0): .endScripts
+            case (13, 0): .working
             default: throw StateChannel.Malformed()
             }
     }

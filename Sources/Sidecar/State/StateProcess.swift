@@ -99,6 +99,7 @@ enum StateProcess {
             guard now >= look.due else { continue }
             // More than a fiftieth of the last second.
             let isBusy = clock() - look.used > 20_000
+            if isBusy { reporter.send(.working) }
             if look.wasBusy, !isBusy { mesh_release_start_memory() }
             look = (now + .seconds(1), clock(), isBusy)
         }

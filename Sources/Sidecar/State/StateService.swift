@@ -260,10 +260,13 @@ final class StateService: SocketUser, TurnUser {
     // MARK: The end
 
     /// Waits until the state has written everything and has ended. False: the time has passed first.
+    ///
+    /// Acknowledged writes may wait behind a large change, so the span begins anew for as long as the state computes.
     func close(atMost span: MonotonicTime.Span) -> Bool {
         guard let channel, settings != nil, processID != nil else { return true }
         channel.add(StateRequest.close.frame)
-        let deadline = Now.current().monotonic + span
+        var deadline = Now.current().monotonic + span
+        let latest = deadline + Limits.stateClosingSpan
         while true {
             let now = Now.current().monotonic
             guard now < deadline else { return false }
@@ -271,8 +274,10 @@ final class StateService: SocketUser, TurnUser {
             _ = channel.wait(for: events, milliseconds: Int32(clamping: (deadline - now).milliseconds) + 1)
             guard channel.fill() != .end else { return true }
             while let frame = try? channel.next() {
-                if case .log(let level, let text)? = try? StateProcessReport(frame) {
-                    handler(.report(.log(level, text)))
+                switch try? StateProcessReport(frame) {
+                case .log(let level, let text): handler(.report(.log(level, text)))
+                case .working: deadline = min(latest, Now.current().monotonic + span + .seconds(1))
+                default: break
                 }
             }
         }

@@ -217,7 +217,7 @@ extension ConfigurationKey {
         .single(
             "memory", \.state.memory, .fixed, example: "1GiB",
             """
-            The memory that the state's keys and values may take; writes beyond are refused. `256MiB`, `256MB`, `256Mi` and `256m` \
+            The memory that the state may take, with its metadata; writes beyond are refused. `256MiB`, `256MB`, `256Mi` and `256m` \
             are equal, as in docker: a unit is always 1,024 of the next smaller one.
             """,
             value: { .text("\($0)") },

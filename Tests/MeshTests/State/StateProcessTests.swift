@@ -93,6 +93,27 @@ struct StateProcessTests {
         }
     }
 
+    @Test("a stop keeps the writes that were answered during a large change", arguments: Setting.one)
+    func stopsAfterLargeChange(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            try Skip.unlessInstalled("redis-cli")
+            let script = """
+                r="redis-cli -h state.mesh"
+                seq 300000 | xargs -n 1000 echo sadd large | $r >/dev/null
+                $r copy large copy >/dev/null &
+                until [ "$($r exists copy)" = 1 ]; do :; done
+                $r set last answered
+                """
+            let options = ["--consistency", "eventual"]
+            let first = try await mesh.launch("app", options: options, command: ["sh", "-c", script])
+                .outcome()
+            #expect(first.line == "OK", "\(first)")
+            let read = "redis-cli -h state.mesh get last; redis-cli -h state.mesh scard copy"
+            let second = try await mesh.launch("app", options: options, command: ["sh", "-c", read]).outcome()
+            #expect(second.output == "answered\n300000\n", "\(second)")
+        }
+    }
+
     @Test(
         "it frees its folder in the middle of a script once sidecar and launcher are gone",
         arguments: Setting.one)

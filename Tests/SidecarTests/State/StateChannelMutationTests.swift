@@ -30,7 +30,7 @@ struct StateChannelMutationTests {
         .published(channel: [3], text: []), .opened, .leads(true), .leads(false), .told("text"),
         .troubled(nil),
         .troubled(GroupTrouble(kind: .pair, text: "text", fix: "fix")), .failed("why"), .log(.notice, "line"),
-        .role(nil), .role("leader"), .startScripts, .endScripts,
+        .role(nil), .role("leader"), .startScripts, .endScripts, .working,
     ]
 
     @Test("every message arrives as it was sent")
