@@ -1,7 +1,7 @@
 // Theory of operation
 //
 //   All libraries have one empty table for their environment. While a library is loaded, its metatable reads from a table
-//   that has only `redis`, with `register_function`; at all other times from the globals of scripts.
+//   that has only `redis` and its other name `server`, with `register_function`; at all other times from the globals of scripts.
 
 #define _GNU_SOURCE
 #include "lua_functions.h"
@@ -140,6 +140,8 @@ void functions_open(lua_State *lua) {
     lua_pushcclosure(lua, register_function, 0);
     lua_setfield(lua, -2, "register_function");
     make_read_only(lua, 1);
+    lua_pushvalue(lua, -1);
+    lua_setfield(lua, -3, "server");
     lua_setfield(lua, -2, "redis");
     make_read_only(lua, 1);
     state.loading = luaL_ref(lua, LUA_REGISTRYINDEX);

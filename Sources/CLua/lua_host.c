@@ -82,6 +82,9 @@ static void build_environment(lua_State *lua) {
         make_read_only(lua, 0);
         lua_setfield(lua, -2, libraries[index]);
     }
+    // Valkey's name for it.
+    lua_getfield(lua, -1, "redis");
+    lua_setfield(lua, -2, "server");
     lua_pushvalue(lua, -1);
     host.globals = luaL_ref(lua, LUA_REGISTRYINDEX);
     make_read_only(lua, 1);

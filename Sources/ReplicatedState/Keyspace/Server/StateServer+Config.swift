@@ -7,7 +7,7 @@ extension StateConfiguration {
     static let defaults: [(name: String, value: ByteString)] = [
         ("acl-pubsub-default", "resetchannels"), ("acllog-max-len", "128"), ("bind", "state.mesh"),
         ("busy-reply-threshold", "5000"), ("daemonize", "no"), ("maxmemory-clients", "0"), ("replicaof", ""),
-        ("slaveof", ""),
+        ("slaveof", ""), ("tracking-table-max-keys", ByteString(String(Limits.trackedKeysMaximum))),
         ("active-expire-effort", "1"), ("activedefrag", "no"), ("activerehashing", "yes"),
         ("appendfsync", "everysec"), ("appendonly", "no"), ("client-query-buffer-limit", "1073741824"),
         ("databases", "16"), ("hz", "10"), ("latency-tracking", "no"), ("latency-monitor-threshold", "0"),
@@ -34,6 +34,7 @@ extension StateConfiguration {
         "acllog-max-len": 0...Limits.stateLogEntriesMaximum, "latency-monitor-threshold": 0...Int.max,
         "slowlog-log-slower-than": -1...Int.max, "slowlog-max-len": 0...Int.max,
         "timeout": 0...Int(Int32.max),
+        "tracking-table-max-keys": 0...Int.max,
     ]
 
     mutating func remember(_ name: String, _ value: ByteString) {
@@ -107,6 +108,7 @@ extension StateServer {
             throw error
         }
         settleGuards()
+        trimTracking()
         keyspace.reply.ok()
     }
 

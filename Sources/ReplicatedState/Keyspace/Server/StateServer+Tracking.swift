@@ -185,7 +185,13 @@ extension StateServer {
         for key in keys(of: command) + (keyspace.isInScript ? administration.scriptKeys : []) {
             tracking.note(current.id, reads: key)
         }
-        while let key = tracking.overflow() {
+        trimTracking()
+    }
+
+    /// Keys beyond `tracking-table-max-keys` leave as if they had changed.
+    mutating func trimTracking() {
+        let most = setting("tracking-table-max-keys")
+        while let key = tracking.overflow(keys: most) {
             for id in tracking.takeReaders(of: key) { tell(id, of: key) }
         }
     }

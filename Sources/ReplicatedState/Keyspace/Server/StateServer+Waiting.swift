@@ -88,6 +88,10 @@ extension StateServer {
                     let start = keyspace.reply.bytes.count
                     let isServed = keyspace.serve(blocked.wait.purpose, from: key)
                     if keyspace.reply.isTooLong { refuseReply(from: start) }
+                    if isServed, keyspace.reply.bytes[start...].first == UInt8(ascii: "-") {
+                        noteError(ByteString(Array(keyspace.reply.bytes[(start + 1)...])))
+                        if let command = client.lastCommand { statistics.calls[command.number].failed += 1 }
+                    }
                     keyspace.selected = client.database
                     if isServed { unblock(client) }
                 }

@@ -128,9 +128,9 @@ struct TrackingTable {
     }
 
     /// A key that has to go, since there are too many; they go round.
-    mutating func overflow() -> ByteString? {
+    mutating func overflow(keys most: Int) -> ByteString? {
         let bytes = readers.keyBytes + readers.count * Limits.trackedKeyBytes + itemCount * 8
-        guard readers.count > Limits.trackedKeysMaximum || bytes > bytesMaximum, !readers.isEmpty else {
+        guard most > 0 && readers.count > most || bytes > bytesMaximum, !readers.isEmpty else {
             return nil
         }
         next = next + 1 < readers.count ? next + 1 : 0

@@ -7,7 +7,7 @@ extension CommandTable {
             "Answered with an error: there is no cluster",
             .server { s throws(CommandError) in try s.refuseCluster() }),
         Command(
-            "cluster", -2, .cluster, "3.0.0", [.stale], acl: "slow",
+            "cluster", -2, .cluster, "3.0.0", [.stale, .noscript], acl: "slow",
             "Answered with an error: there is no cluster",
             .server { s throws(CommandError) in try s.refuseCluster() }),
         Command(
