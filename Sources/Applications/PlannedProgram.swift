@@ -1,4 +1,4 @@
-// What a file of another tool wants to run, in the terms of a wish. Pure: what a reader has to know of the host is an
+// What a file of another tool wants to run, in the terms of a spec. Pure: what a reader has to know of the host is an
 // argument.
 
 import Primitives
@@ -13,7 +13,7 @@ package struct PlannedProgram: Hashable, Sendable {
     package var folder: String?
     /// A Unix user, where one is named.
     package var user: String?
-    package var restart = Wish.Restart.always
+    package var restart = WorkloadSpec.Restart.always
     package var patience = Limits.endingSpan
     package var preparation = Preparation()
     /// Keys of mesh's own config with their values, in the order in which they stand.

@@ -79,7 +79,7 @@ struct Reload: Verb {
             let name = try WorkloadName(argument: instance.workload)
             throw Complaint(
                 "\(instance.workload) is managed by mesh apply",
-                fix: "use mesh apply \(Wish.kept(name, in: options.place.paths)?.source ?? "FILE")")
+                fix: "use mesh apply \(WorkloadSpec.kept(name, in: options.place.paths)?.source ?? "FILE")")
         }
         let compiled = try ConfigurationSource.compile(path, domain.trustDomain)
         // A file that is named here must be the workload's own. The one that it was started with is, even

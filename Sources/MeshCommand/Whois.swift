@@ -107,7 +107,7 @@ struct Whois: Verb {
     private func endedFlows() -> [Finding] {
         let wanted = Array("\"flow_id\":\"\(subject.lowercased())".utf8)
         var last: [String: Finding] = [:]
-        _ = Array(KeptRecords.all(in: options.place.paths).reversed()).forEachLine { file, line in
+        _ = Array(StoredRecords.all(in: options.place.paths).reversed()).forEachLine { file, line in
             guard wanted.withUnsafeBytes({ line.index(of: $0) }) != nil, last.count < Whois.flowsMaximum,
                 let flow = JSON(parsing: Array(line)).map(Flow.init)
             else { return }

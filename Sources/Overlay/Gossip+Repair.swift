@@ -35,16 +35,16 @@ extension Gossip {
 
     /// A neighbour says that it has something.
     private mutating func has(
-        _ id: NewsID, _ place: Int, at now: MonotonicTime, effects: inout [Effect]
+        _ id: UpdateID, _ place: Int, at now: MonotonicTime, effects: inout [Effect]
     ) {
         let bit: UInt64 = 1 << UInt64(place)
         if let index = ids.firstIndex(of: id) {
             news[index].knownBy |= bit
             // One copy alone has come: if its sender fails, the next news is late.
-            if news[index].copies < Limits.gossipCopiesWanted, nextWish <= now,
+            if news[index].copies < Limits.gossipCopiesWanted, nextSpec <= now,
                 now - news[index].learned >= Limits.gossipGapSpan, let link = peers[place]?.link
             {
-                nextWish = now + Limits.gossipWishSpan
+                nextSpec = now + Limits.gossipWishSpan
                 effects.append(.say(.want([]), to: link))
             }
         } else if let index = gaps.firstIndex(where: { $0.id == id }) {
@@ -74,7 +74,7 @@ extension Gossip {
         for place in peers.indices {
             guard let peer = peers[place] else { continue }
             let bit: UInt64 = 1 << UInt64(place)
-            var told: [NewsID] = []
+            var told: [UpdateID] = []
             for index in newest where news[index].knownBy & bit == 0 {
                 news[index].knownBy |= bit
                 told.append(ids[index])
@@ -88,7 +88,7 @@ extension Gossip {
 
     /// What hasn't come by itself is asked for: of one neighbour after the other.
     private mutating func askForGaps(at now: MonotonicTime, effects: inout [Effect]) {
-        var questions: [(place: Int, ids: [NewsID])] = []
+        var questions: [(place: Int, ids: [UpdateID])] = []
         var silent: UInt64 = 0
         for index in gaps.indices where gaps[index].due <= now {
             if let asked = gaps[index].asked {
@@ -119,7 +119,7 @@ extension Gossip {
     }
 
     /// One of those places, another one for each piece of news: no neighbour has to answer all questions.
-    private static func place(among holders: UInt64, by id: NewsID) -> Int {
+    private static func place(among holders: UInt64, by id: UpdateID) -> Int {
         var rest = holders
         for _ in 0..<Int(id >> 32) % holders.nonzeroBitCount { rest &= rest - 1 }
         return rest.trailingZeroBitCount

@@ -27,7 +27,7 @@ package struct Gossip: Sendable {
     package typealias Link = UInt64
 
     package enum Effect: Equatable, Sendable {
-        case push(NewsID, to: Link)
+        case push(UpdateID, to: Link)
         case say(OverlayMessage, to: Link)
         /// Tell it the sums of all that is held.
         case compare(with: Link)
@@ -53,7 +53,7 @@ package struct Gossip: Sendable {
         var wordsSince: UInt32 = 0
     }
 
-    struct News: Sendable {
+    struct GossipUpdate: Sendable {
         /// Neighbours that have it, or were told of it, by their places.
         var knownBy: UInt64
         var copies: UInt8
@@ -62,7 +62,7 @@ package struct Gossip: Sendable {
 
     /// What a neighbour has, and this node hasn't.
     struct Gap: Sendable {
-        let id: NewsID
+        let id: UpdateID
         var holders: UInt64
         /// Who was asked last, and hasn't answered.
         var asked: Int?
@@ -72,8 +72,8 @@ package struct Gossip: Sendable {
     /// By place; nil where one has left.
     var peers: [Peer?] = []
     // The newest news, around and around.
-    var ids: [NewsID] = []
-    var news: [News] = []
+    var ids: [UpdateID] = []
+    var news: [GossipUpdate] = []
     var nextPlace = 0
     /// Of the newest so many no digest has gone out yet.
     var untold = 0
@@ -81,7 +81,7 @@ package struct Gossip: Sendable {
     var gaps: [Gap] = []
     var comparisonDue: MonotonicTime?
     var comparisons = 0
-    var nextWish = MonotonicTime(nanoseconds: 0)
+    var nextSpec = MonotonicTime(nanoseconds: 0)
     var nextReplacement = MonotonicTime(nanoseconds: 0)
     let capacity: Int
     /// What is new goes to all neighbours at once, and renewals alone along the tree: for domains of some hundred nodes,
@@ -159,7 +159,7 @@ package struct Gossip: Sendable {
 
     // MARK: News
 
-    package func isKnown(_ id: NewsID) -> Bool { ids.contains(id) }
+    package func isKnown(_ id: UpdateID) -> Bool { ids.contains(id) }
 
     /// Something was verified and is new here.
     ///
@@ -168,7 +168,7 @@ package struct Gossip: Sendable {
     ///   - isRenewal: it only says again what is known, so that digests have time.
     ///   - wants: whether a neighbour is interested at all.
     package mutating func learned(
-        _ id: NewsID, from sender: Link?, at now: MonotonicTime, isRenewal: Bool = false,
+        _ id: UpdateID, from sender: Link?, at now: MonotonicTime, isRenewal: Bool = false,
         effects: inout [Effect],
         wants: (Link) -> Bool = { _ in true }
     ) {
@@ -201,7 +201,7 @@ package struct Gossip: Sendable {
                 isLeft = true
             }
         }
-        keep(id, News(knownBy: knownBy, copies: sender == nil ? .max : 1, learned: now))
+        keep(id, GossipUpdate(knownBy: knownBy, copies: sender == nil ? .max : 1, learned: now))
         if isLeft || untold > 0 { untold = min(untold + 1, ids.count) }
         guard isLeft else { return }
         let due = now + (isRenewal ? Limits.gossipRenewalDigestSpan : Limits.gossipDigestSpan)
@@ -209,16 +209,16 @@ package struct Gossip: Sendable {
     }
 
     /// Neighbours want it now that weren't interested before.
-    package mutating func tellAgain(_ id: NewsID, at now: MonotonicTime, effects: inout [Effect]) {
+    package mutating func tellAgain(_ id: UpdateID, at now: MonotonicTime, effects: inout [Effect]) {
         if let index = ids.firstIndex(of: id) {
             // Its place is taken by what comes next; until then it is nothing.
             ids[index] = 0
-            news[index] = News(knownBy: .max, copies: .max, learned: now)
+            news[index] = GossipUpdate(knownBy: .max, copies: .max, learned: now)
         }
         learned(id, from: nil, at: now, effects: &effects)
     }
 
-    private mutating func keep(_ id: NewsID, _ item: News) {
+    private mutating func keep(_ id: UpdateID, _ item: GossipUpdate) {
         if ids.count < capacity {
             ids.append(id)
             news.append(item)
@@ -230,14 +230,15 @@ package struct Gossip: Sendable {
     }
 
     /// It has come again, from another side, or is older than what is known.
-    package mutating func repeated(_ id: NewsID, from sender: Link, effects: inout [Effect]) {
+    package mutating func repeated(_ id: UpdateID, from sender: Link, effects: inout [Effect]) {
         guard let place = place(of: sender) else { return }
         guard let index = ids.firstIndex(of: id) else {
             // It was asked for, and is over: nobody needs to be asked again.
             guard let gap = gaps.firstIndex(where: { $0.id == id }) else { return }
             if gaps[gap].asked == place { peers[place]?.pardon() }
             let knownBy = gaps.remove(at: gap).holders
-            return keep(id, News(knownBy: knownBy, copies: .max, learned: MonotonicTime(nanoseconds: 0)))
+            return keep(
+                id, GossipUpdate(knownBy: knownBy, copies: .max, learned: MonotonicTime(nanoseconds: 0)))
         }
         news[index].knownBy |= 1 << UInt64(place)
         guard news[index].copies < .max else { return }

@@ -7,16 +7,16 @@ import Primitives
 
 package struct Inventory: Sendable {
     package private(set) var sums = [UInt64](repeating: 0, count: Limits.inventoryParts)
-    private var ids: [NewsID] = []
+    private var ids: [UpdateID] = []
 
-    package init(_ ids: some Sequence<NewsID>) {
+    package init(_ ids: some Sequence<UpdateID>) {
         for id in ids {
             sums[Inventory.part(of: id)] &+= id
             self.ids.append(id)
         }
     }
 
-    package static func part(of id: NewsID) -> Int { Int(id % UInt64(Limits.inventoryParts)) }
+    package static func part(of id: UpdateID) -> Int { Int(id % UInt64(Limits.inventoryParts)) }
 
     /// The other's sums have come.
     ///
@@ -24,7 +24,7 @@ package struct Inventory: Sendable {
     package func answer(to sums: [UInt64]) -> OverlayMessage? {
         guard sums.count == self.sums.count else { return nil }
         var parts: UInt64 = 0
-        var held: [NewsID] = []
+        var held: [UpdateID] = []
         for part in sums.indices where sums[part] != self.sums[part] {
             let some = ids.filter { Inventory.part(of: $0) == part }
             // The rest is compared the next time, when these parts are the same.
@@ -39,8 +39,8 @@ package struct Inventory: Sendable {
     ///
     /// - Returns: what it has and this node lacks, and the other way round.
     package func difference(
-        from held: [NewsID], parts: UInt64
-    ) -> (missing: [NewsID], surplus: [NewsID]) {
+        from held: [UpdateID], parts: UInt64
+    ) -> (missing: [UpdateID], surplus: [UpdateID]) {
         let own = Set(ids.filter { parts >> UInt64(Inventory.part(of: $0)) & 1 == 1 })
         let other = Set(held)
         let isWhole = held.count < Limits.gossipIDsInMessage

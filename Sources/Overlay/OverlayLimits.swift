@@ -39,7 +39,7 @@ extension Limits {
     package static let gossipAnswerSpan = MonotonicTime.Span.milliseconds(1_000)
     /// Between two comparisons of all that is held.
     package static let gossipComparisonSpan = MonotonicTime.Span.seconds(30)
-    /// Between wishes to be sent more at once.
+    /// Between specs to be sent more at once.
     package static let gossipWishSpan = MonotonicTime.Span.seconds(1)
     /// Faults after which a neighbour is replaced; each good answer takes one back.
     package static let gossipFaultsMaximum = 8

@@ -3,21 +3,21 @@
 import Primitives
 
 /// A hash of the signed bytes.
-package typealias NewsID = UInt64
+package typealias UpdateID = UInt64
 
 package enum OverlayMessage: Hashable, Sendable {
     /// The sender has these. With none: it knows what digests are.
-    case have([NewsID])
+    case have([UpdateID])
     /// Send me these, and from now on what is new at once.
-    case want([NewsID])
+    case want([UpdateID])
     /// What was asked for isn't there any more.
-    case lack([NewsID])
+    case lack([UpdateID])
     /// Others are faster: digests are enough.
     case slower
     /// A sum for each part of all that the sender holds.
     case sums([UInt64])
     /// And what it holds of the parts whose sums differ; bits say which.
-    case holds([NewsID], parts: UInt64)
+    case holds([UpdateID], parts: UInt64)
     /// Of a later version: passed over.
     case later(kind: UInt64)
 }

@@ -84,7 +84,7 @@ package struct PeerViews: Sendable {
         if lost.count < Limits.overlayLostMaximum { lost.append(peer) } else { lost[draw(lost.count)] = peer }
     }
 
-    /// A link that is there already is this node's own wish.
+    /// A link that is there already is this node's own spec.
     package mutating func keep(_ peer: Peer) {
         if !wished.contains(peer) { wished.append(peer) }
     }

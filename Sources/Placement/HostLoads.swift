@@ -21,53 +21,53 @@ struct HostLoads {
     /// Of the workload that was asked about last: how many each host has.
     private var siblings: (workload: WorkloadName, counts: [String: Int])?
 
-    init(_ knowledge: Knowledge, _ own: HostSheet) {
-        for host in [own] + knowledge.living.compactMap({ knowledge.hosts[$0]?.sheet }) {
-            for slot in host.claims.keys { add(knowledge.wishes[slot.workload], on: host.host) }
+    init(_ knowledge: Knowledge, _ own: HostStatus) {
+        for host in [own] + knowledge.living.compactMap({ knowledge.hosts[$0]?.hostStatus }) {
+            for slot in host.claims.keys { add(knowledge.specs[slot.workload], on: host.host) }
             for (slot, ask) in host.asks {
                 let asked = ask.host
-                let sheet = asked == own.host ? own : knowledge.hosts[asked]?.sheet
-                if sheet?.claims[slot] == nil { add(knowledge.wishes[slot.workload], on: asked) }
+                let hostStatus = asked == own.host ? own : knowledge.hosts[asked]?.hostStatus
+                if hostStatus?.claims[slot] == nil { add(knowledge.specs[slot.workload], on: asked) }
             }
         }
     }
 
-    private mutating func add(_ wish: PlacedWish?, on host: String) {
-        loads[host, default: Load()].add(wish?.place.reserve ?? PlaceSettings.Reserve())
+    private mutating func add(_ spec: PlacedSpec?, on host: String) {
+        loads[host, default: Load()].add(spec?.place.reserve ?? PlaceSettings.Reserve())
     }
 
     /// Looks how many of the workload's instances each host has, or is asked for.
-    mutating func count(_ wish: PlacedWish, _ knowledge: Knowledge, _ own: HostSheet) {
-        guard siblings?.workload != wish.workload else { return }
+    mutating func count(_ spec: PlacedSpec, _ knowledge: Knowledge, _ own: HostStatus) {
+        guard siblings?.workload != spec.workload else { return }
         var counts: [String: Int] = [:]
-        for number in 0..<wish.count {
-            let slot = Slot(wish.workload, number)
+        for number in 0..<spec.count {
+            let slot = Slot(spec.workload, number)
             var hosts = Set((knowledge.claimants[slot] ?? []).filter(knowledge.living.contains))
             if own.claims[slot] != nil { hosts.insert(own.host) }
             if let asked = own.asks[slot]?.host { hosts.insert(asked) }
             for asker in knowledge.askers[slot] ?? [] where knowledge.living.contains(asker) {
-                if let asked = knowledge.hosts[asker]?.sheet.asks[slot]?.host { hosts.insert(asked) }
+                if let asked = knowledge.hosts[asker]?.hostStatus.asks[slot]?.host { hosts.insert(asked) }
             }
             for host in hosts { counts[host, default: 0] += 1 }
         }
-        siblings = (wish.workload, counts)
+        siblings = (spec.workload, counts)
     }
 
-    mutating func add(_ slot: Slot, _ wish: PlacedWish, on host: String) {
-        add(wish, on: host)
+    mutating func add(_ slot: Slot, _ spec: PlacedSpec, on host: String) {
+        add(spec, on: host)
         siblings?.counts[host, default: 0] += 1
     }
 
-    func hasRoom(on host: HostSheet, for wish: PlacedWish) -> Bool {
-        let (used, need) = (loads[host.host]?.reserved ?? PlaceSettings.Reserve(), wish.place.reserve)
+    func hasRoom(on host: HostStatus, for spec: PlacedSpec) -> Bool {
+        let (used, need) = (loads[host.host]?.reserved ?? PlaceSettings.Reserve(), spec.place.reserve)
         return (need.memory == 0 || used.memory + need.memory <= host.capacity.memory)
             && (need.processors == 0 || used.processors + need.processors <= host.capacity.processors)
     }
 
     /// The lowest is the best: by instances, and by how full the host would be.
-    func order(of host: HostSheet, for wish: PlacedWish) -> (Int, UInt64) {
+    func order(of host: HostStatus, for spec: PlacedSpec) -> (Int, UInt64) {
         var load = loads[host.host] ?? Load()
-        load.add(wish.place.reserve)
+        load.add(spec.place.reserve)
         // In parts of a million, since small things on a large host would all weigh the same.
         let fullness = max(
             load.assumed.memory / max(1, host.capacity.memory / 1_000_000),

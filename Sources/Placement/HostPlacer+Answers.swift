@@ -6,7 +6,7 @@ import SidecarProtocol
 package struct HostAnswer: Hashable, Sendable {
     /// A rule that keeps a workload off a host.
     package enum Obstacle: Hashable, Sendable {
-        case duty(HostSheet.Duty)
+        case duty(HostStatus.Duty)
         /// It must not run twice, and has this host.
         case home(String)
         case condition(PlaceSettings.Condition)
@@ -29,7 +29,7 @@ package struct HostAnswer: Hashable, Sendable {
     package let host: String
     package let verdict: Verdict
     /// Of the newest version.
-    package let refusal: HostSheet.Refusal?
+    package let refusal: HostStatus.Refusal?
     package let waits: [BudgetWait]
     package var pressure: HostPressure?
 
@@ -46,13 +46,13 @@ package struct HostAnswer: Hashable, Sendable {
 
 extension HostPlacer {
     /// A placer that knows all that a runner has told. It answers questions, and decides nothing.
-    package init(viewing list: PlacedList, _ hosts: [(sheet: HostSheet, isAlive: Bool)]) {
+    package init(viewing list: PlacedList, _ hosts: [(hostStatus: HostStatus, isAlive: Bool)]) {
         let (past, now) = (MonotonicTime(nanoseconds: 0), MonotonicTime(nanoseconds: 0) + .seconds(86_400))
         self.init(host: list.host, begun: 0)
-        for work in list.works { knowledge.take(PlacedWish(work)) }
+        for work in list.works { knowledge.take(PlacedSpec(work)) }
         for (status, isAlive) in hosts {
             guard status.host != list.host else {
-                sheet = status
+                hostStatus = status
                 continue
             }
             knowledge.take(status, at: past)
@@ -64,20 +64,20 @@ extension HostPlacer {
 
     /// By the last decision's knowledge of which hosts live.
     package func answers(to name: WorkloadName) -> [HostAnswer] {
-        guard let wish = wishes[name] else { return [] }
+        guard let spec = specs[name] else { return [] }
         return allHosts.map { host in
             guard isLiving(host.host) else {
                 return HostAnswer(host: host.host, verdict: .silent, refusal: nil, waits: [])
             }
             let slots = host.claims.keys.filter { $0.workload == name }.sorted()
-            let refusal = host.refusals[name].flatMap { $0.version == wish.version ? $0 : nil }
+            let refusal = host.refusals[name].flatMap { $0.version == spec.version ? $0 : nil }
             let verdict: HostAnswer.Verdict =
                 if slots.contains(where: { host.claims[$0]?.standing == .starting }) {
                     .starts(slots)
                 } else if !slots.isEmpty {
                     .runs(slots)
                 } else {
-                    refusal == nil ? chance(of: host, wish) : .refuses
+                    refusal == nil ? chance(of: host, spec) : .refuses
                 }
             return HostAnswer(
                 host: host.host, verdict: verdict, refusal: refusal,
@@ -86,16 +86,16 @@ extension HostPlacer {
         }
     }
 
-    func isLiving(_ host: String) -> Bool { host == sheet.host || knowledge.living.contains(host) }
+    func isLiving(_ host: String) -> Bool { host == hostStatus.host || knowledge.living.contains(host) }
 
-    private func chance(of host: HostSheet, _ wish: PlacedWish) -> HostAnswer.Verdict {
-        if host.host == wish.place.home,
+    private func chance(of host: HostStatus, _ spec: PlacedSpec) -> HostAnswer.Verdict {
+        if host.host == spec.place.home,
             let last = allHosts.first(where: { other in
-                other.claims.contains { $0.key.workload == wish.workload }
+                other.claims.contains { $0.key.workload == spec.workload }
             })
         {
             return .follows(last.host, isAlive: isLiving(last.host))
         }
-        return obstacle(host, wish).map { .barred($0) } ?? .could
+        return obstacle(host, spec).map { .barred($0) } ?? .could
     }
 }

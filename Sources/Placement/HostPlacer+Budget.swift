@@ -15,22 +15,22 @@ extension HostPlacer {
     }
 
     /// Of the workload, and of those that share it; nil where nothing is to stay.
-    func budget(of wish: PlacedWish) -> Budget? {
-        guard let budget = wish.place.budget else { return nil }
-        let slots = slots(with: wish)
+    func budget(of spec: PlacedSpec) -> Budget? {
+        guard let budget = spec.place.budget else { return nil }
+        let slots = slots(with: spec)
         let missing = slots.count { slot in !holders(of: slot).contains { isReady(slot, on: $0) } }
         return Budget(
             spared: budget.spared(of: UInt64(slots.count)), missing: UInt64(missing),
             total: UInt64(slots.count))
     }
 
-    /// Whether this host may take its instance away now: to run it by a newer wish, or because another host is to have it.
+    /// Whether this host may take its instance away now: to run it by a newer spec, or because another host is to have it.
     ///
     /// - Parameter isChange: the same instance begins again at once, and one may always do that: else nothing could ever be
     ///   changed where none is to be missing, and no other host is there to begin first.
-    mutating func mayTakeAway(_ slot: Slot, _ wish: PlacedWish, isChange: Bool, at now: MonotonicTime) -> Bool
+    mutating func mayTakeAway(_ slot: Slot, _ spec: PlacedSpec, isChange: Bool, at now: MonotonicTime) -> Bool
     {
-        guard let budget = budget(of: wish), isReady(slot, on: sheet.host) else {
+        guard let budget = budget(of: spec), isReady(slot, on: hostStatus.host) else {
             goingSince[slot] = nil
             return true
         }
@@ -40,41 +40,41 @@ extension HostPlacer {
             wake(at: since + Limits.goingSpan)
             return false
         }
-        let before = slots(with: wish).count { $0 < slot && isGoing($0) }
+        let before = slots(with: spec).count { $0 < slot && isGoing($0) }
         let spared = isChange ? max(1, budget.spared) : budget.spared
         return budget.missing + UInt64(before) < spared
     }
 
     /// All instances that are counted together with a workload's.
-    private func slots(with wish: PlacedWish) -> [Slot] {
-        guard let budget = wish.place.budget else { return [] }
+    private func slots(with spec: PlacedSpec) -> [Slot] {
+        guard let budget = spec.place.budget else { return [] }
         let members =
             budget.group.isEmpty
-            ? [wish]
-            : wishes.values.filter {
+            ? [spec]
+            : specs.values.filter {
                 $0.place.budget?.group == budget.group
-                    && $0.workload.namespace == wish.workload.namespace
+                    && $0.workload.namespace == spec.workload.namespace
             }
         return members.flatMap { member in (0..<member.count).map { Slot(member.workload, $0) } }
     }
 
     private func isReady(_ slot: Slot, on host: String) -> Bool {
-        guard host == sheet.host || knowledge.living.contains(host) else { return false }
+        guard host == hostStatus.host || knowledge.living.contains(host) else { return false }
         return [.ready, .leaving, .completed].contains(claim(of: slot, by: host)?.standing)
     }
 
     /// Whether its host is to take it away as soon as it may, though it is ready.
     private func isGoing(_ slot: Slot) -> Bool {
-        guard let wish = wishes[slot.workload] else { return false }
+        guard let spec = specs[slot.workload] else { return false }
         return holders(of: slot).contains { host in
             guard isReady(slot, on: host), let claim = claim(of: slot, by: host) else { return false }
-            return claim.version != wish.version || !wish.place.home.isEmpty && wish.place.home != host
+            return claim.version != spec.version || !spec.place.home.isEmpty && spec.place.home != host
         }
     }
 
     /// Nil unless the instance is to go, and a budget holds for it.
     func budgetWait(of slot: Slot, on host: String) -> BudgetWait? {
-        guard let wish = wishes[slot.workload], let rule = wish.place.budget, let budget = budget(of: wish),
+        guard let spec = specs[slot.workload], let rule = spec.place.budget, let budget = budget(of: spec),
             isReady(slot, on: host), isGoing(slot)
         else { return nil }
         return BudgetWait(

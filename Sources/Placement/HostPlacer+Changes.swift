@@ -8,70 +8,70 @@ import Primitives
 import SidecarProtocol
 
 extension HostPlacer {
-    func isTurn(of slot: Slot, _ launch: Launch?, _ wish: PlacedWish) -> Bool {
+    func isTurn(of slot: Slot, _ launch: Launch?, _ spec: PlacedSpec) -> Bool {
         // The former version can't be started any more.
         guard let launch else { return true }
         // A migration runs by its new version before the programs that need it do.
-        guard awaitedNeed(of: wish, byNewest: true) == nil else { return false }
+        guard awaitedNeed(of: spec, byNewest: true) == nil else { return false }
         switch launch.standing {
         case .starting, .failing: return true
         case .ready, .completed, .ending: break
         }
         // Doors of ports, which have to follow what they lead to.
         if IdentityPattern.meshOwn.matches(slot.workload) { return true }
-        return wish.isForEachHost ? isTurnOfHost(slot, wish) : isTurnOfInstance(slot, wish)
+        return spec.isForEachHost ? isTurnOfHost(slot, spec) : isTurnOfInstance(slot, spec)
     }
 
-    private func isTurnOfInstance(_ slot: Slot, _ wish: PlacedWish) -> Bool {
-        (0..<wish.count).allSatisfy { number in
+    private func isTurnOfInstance(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
+        (0..<spec.count).allSatisfy { number in
             let other = Slot(slot.workload, number)
             guard other != slot else { return true }
             let holders = holders(of: other)
             let claims = holders.filter { host in
-                host == sheet.host || knowledge.living.contains(host) || knowledge.absent.contains(host)
+                host == hostStatus.host || knowledge.living.contains(host) || knowledge.absent.contains(host)
             }.compactMap { claim(of: other, by: $0) }
-            let changed = claims.filter { $0.version == wish.version }
+            let changed = claims.filter { $0.version == spec.version }
             guard changed.allSatisfy(\.isProved) else { return false }
             if number > slot.number || !changed.isEmpty { return true }
             // One before it that nobody has is waited for, unless nobody can have it.
-            return claims.isEmpty && (!holders.isEmpty || !isPlaceable(other, wish))
+            return claims.isEmpty && (!holders.isEmpty || !isPlaceable(other, spec))
         }
     }
 
     /// Where each host has one, in an order of the hosts that all of them know.
-    private func isTurnOfHost(_ slot: Slot, _ wish: PlacedWish) -> Bool {
-        let own = HostRanking.rank(sheet.host, for: slot)
+    private func isTurnOfHost(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
+        let own = HostRanking.rank(hostStatus.host, for: slot)
         return holders(of: slot).allSatisfy { host in
-            guard host != sheet.host, let claim = claim(of: slot, by: host) else { return true }
-            if claim.version == wish.version { return claim.isProved }
+            guard host != hostStatus.host, let claim = claim(of: slot, by: host) else { return true }
+            if claim.version == spec.version { return claim.isProved }
             return HostRanking.rank(host, for: slot) > own
         }
     }
 
-    func isPlaceable(_ slot: Slot, _ wish: PlacedWish) -> Bool {
-        let loads = HostLoads(knowledge, sheet)
+    func isPlaceable(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
+        let loads = HostLoads(knowledge, hostStatus)
         return livingHosts.contains { host in
-            host.claims[slot] == nil && mayTake(slot, wish, host) && loads.hasRoom(on: host, for: wish)
+            host.claims[slot] == nil && mayTake(slot, spec, host) && loads.hasRoom(on: host, for: spec)
         }
     }
 
     /// Whether an instance that works would be given for a version that has failed wherever it was tried. Of one that was
     /// tried on a host that is gone since, this one remembers it.
-    mutating func isInVain(_ launch: Launch?, _ wish: PlacedWish) -> Bool {
-        let name = wish.workload
-        let works = (0..<max(1, wish.count)).contains { number in
+    mutating func isInVain(_ launch: Launch?, _ spec: PlacedSpec) -> Bool {
+        let name = spec.workload
+        let works = (0..<max(1, spec.count)).contains { number in
             let slot = Slot(name, number)
             return holders(of: slot).contains { host in
-                claim(of: slot, by: host).map { $0.version == wish.version && $0.isProved } ?? false
+                claim(of: slot, by: host).map { $0.version == spec.version && $0.isProved } ?? false
             }
         }
         if works {
             failedVersions[name] = nil
         } else if livingHosts.contains(where: { host in
             guard let refusal = host.refusals[name] else { return false }
-            return refusal.version == wish.version && refusal.kind != .obstacle
+            return refusal.version == spec.version && refusal.kind != .obstacle
         }) {
-            failedVersions[name] = wish.version
+            failedVersions[name] = spec.version
         }
         switch launch?.standing {
         case nil, .failing?: return false

@@ -1,6 +1,6 @@
 // How many instances there are of workloads whose number goes by their work: one host decides it, and all others follow.
 //
-// The first of the living in the workload's order decides, and says the number in its sheet. One that takes this over goes
+// The first of the living in the workload's order decides, and says the number in its host status. One that takes this over goes
 // on with the number that held before; until it has said one, that holds which others say.
 
 import Primitives
@@ -10,33 +10,36 @@ extension HostPlacer {
     /// - Parameter isNewcomer: this host decides nothing yet.
     mutating func settleCounts(isNewcomer: Bool, at now: MonotonicTime) {
         for name in scalers.keys where !knowledge.scaled.contains(name) { scalers[name] = nil }
-        for name in sheet.counts.keys where !knowledge.scaled.contains(name) { sheet.counts[name] = nil }
+        for name in hostStatus.counts.keys where !knowledge.scaled.contains(name) {
+            hostStatus.counts[name] = nil
+        }
         for name in knowledge.scaled.sorted() {
             if !isNewcomer, isFirst(for: name) {
                 decideCount(name, at: now)
             } else {
                 scalers[name] = nil
                 // Until the host whose part it is has heard of it, too.
-                if !isNewcomer, statedCount(name, butOwn: true) != nil { sheet.counts[name] = nil }
+                if !isNewcomer, statedCount(name, butOwn: true) != nil { hostStatus.counts[name] = nil }
             }
             if let count = statedCount(name) { knowledge.scale(name, to: count) }
         }
     }
 
     private mutating func decideCount(_ name: WorkloadName, at now: MonotonicTime) {
-        guard let wish = wishes[name], let range = wish.place.range else { return }
+        guard let spec = specs[name], let range = spec.place.range else { return }
         // A runner that has just begun goes on with the instances that it finds.
-        let found = sheet.claims.keys.filter { $0.workload == name }.map { UInt64($0.number) + 1 }.max() ?? 0
+        let found =
+            hostStatus.claims.keys.filter { $0.workload == name }.map { UInt64($0.number) + 1 }.max() ?? 0
         var scaler =
-            scalers[name] ?? InstanceScaler(statedCount(name) ?? max(found, UInt64(wish.count)), at: now)
+            scalers[name] ?? InstanceScaler(statedCount(name) ?? max(found, UInt64(spec.count)), at: now)
         if scaler.next <= now {
             let usages = (0..<UInt32(clamping: range.clamped(scaler.count))).map { usage(of: Slot(name, $0)) }
-            scaler.decide(usages, range, wish.place.reserve, at: now)
+            scaler.decide(usages, range, spec.place.reserve, at: now)
         }
         scalers[name] = scaler
         wake(at: scaler.next)
         let count = range.clamped(scaler.count)
-        sheet.counts[name] = HostSheet.Count(number: count, reason: scaler.reason)
+        hostStatus.counts[name] = HostStatus.Count(number: count, reason: scaler.reason)
     }
 
     /// Of an instance that is ready, wherever it runs.
@@ -45,7 +48,7 @@ extension HostPlacer {
             guard let standing = claim(of: slot, by: host)?.standing,
                 standing == .ready || standing == .leaving
             else { continue }
-            let known = host == sheet.host ? usages : knowledge.hosts[host]?.usages ?? [:]
+            let known = host == hostStatus.host ? usages : knowledge.hosts[host]?.usages ?? [:]
             if let usage = known[slot] { return usage }
         }
         return nil
@@ -53,8 +56,8 @@ extension HostPlacer {
 
     /// By the first of those who say one.
     private func statedCount(_ name: WorkloadName, butOwn: Bool = false) -> UInt64? {
-        let others = knowledge.living.compactMap { knowledge.hosts[$0]?.sheet }
-        let stated = (others + (butOwn ? [] : [sheet])).filter { $0.counts[name] != nil }
+        let others = knowledge.living.compactMap { knowledge.hosts[$0]?.hostStatus }
+        let stated = (others + (butOwn ? [] : [hostStatus])).filter { $0.counts[name] != nil }
         return stated.min {
             HostRanking.rank($0.host, for: Slot(name)) < HostRanking.rank($1.host, for: Slot(name))
         }?.counts[name]?.number
@@ -64,11 +67,11 @@ extension HostPlacer {
 extension HostPlacer {
     /// How many instances there are of a workload and why, for people who look; nil where that doesn't go by their work.
     package func scale(of name: WorkloadName) -> String? {
-        guard let wish = wishes[name], wish.isScaled, let range = wish.place.range else { return nil }
+        guard let spec = specs[name], spec.isScaled, let range = spec.place.range else { return nil }
         let reason =
             livingHosts
-            .compactMap { $0.counts[name] }.first { $0.number == UInt64(wish.count) }?.reason
-        return range.wording(of: UInt64(wish.count), reason ?? "their work isn't measured yet")
+            .compactMap { $0.counts[name] }.first { $0.number == UInt64(spec.count) }?.reason
+        return range.wording(of: UInt64(spec.count), reason ?? "their work isn't measured yet")
     }
 }
 

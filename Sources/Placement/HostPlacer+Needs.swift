@@ -9,7 +9,7 @@ import SidecarProtocol
 extension HostPlacer {
     /// - Parameter byNewest: instances of a former version don't count. They never do for `completed`.
     package func isMet(_ need: Need, byNewest: Bool = false) -> Bool {
-        guard let needed = wishes[need.workload], !needed.isRemoved else {
+        guard let needed = specs[need.workload], !needed.isRemoved else {
             return facts.metNeeds.contains(need)
         }
         return instances(of: needed).contains { instance in
@@ -22,32 +22,32 @@ extension HostPlacer {
     }
 
     /// The first need that a later start, or a change, waits for.
-    func awaitedNeed(of wish: PlacedWish, byNewest: Bool = false) -> Need? {
-        wish.needs.first { !isMet($0, byNewest: byNewest) && !isLost($0.workload) }
+    func awaitedNeed(of spec: PlacedSpec, byNewest: Bool = false) -> Need? {
+        spec.needs.first { !isMet($0, byNewest: byNewest) && !isLost($0.workload) }
     }
 
     /// Whether it is to run, and no living host has it or can take it.
     func isLost(_ name: WorkloadName) -> Bool {
-        guard let wish = wishes[name], wish.count > 0, instances(of: wish).isEmpty else { return false }
-        return !isPlaceable(Slot(name), wish)
+        guard let spec = specs[name], spec.count > 0, instances(of: spec).isEmpty else { return false }
+        return !isPlaceable(Slot(name), spec)
     }
 
     mutating func holdForNeeds() {
-        replacements = replacements.filter { sheet.claims[$0]?.signs.isEmpty == true }
+        replacements = replacements.filter { hostStatus.claims[$0]?.signs.isEmpty == true }
         var waits: [WorkloadName: Bool] = [:]
         held = []
-        for slot in sheet.claims.keys where !replacements.contains(slot) {
-            guard let wish = wishes[slot.workload], !wish.needs.isEmpty else { continue }
-            let isHeld = waits[slot.workload] ?? (awaitedNeed(of: wish) != nil)
+        for slot in hostStatus.claims.keys where !replacements.contains(slot) {
+            guard let spec = specs[slot.workload], !spec.needs.isEmpty else { continue }
+            let isHeld = waits[slot.workload] ?? (awaitedNeed(of: spec) != nil)
             waits[slot.workload] = isHeld
             if isHeld { held.insert(slot) }
         }
     }
 
     /// Its instances on all hosts, but for those that were told to end.
-    func instances(of wish: PlacedWish) -> [PlacedInstance] {
-        (0..<max(1, wish.count)).flatMap { number -> [PlacedInstance] in
-            let slot = Slot(wish.workload, number)
+    func instances(of spec: PlacedSpec) -> [PlacedInstance] {
+        (0..<max(1, spec.count)).flatMap { number -> [PlacedInstance] in
+            let slot = Slot(spec.workload, number)
             return holders(of: slot).compactMap { host in
                 claim(of: slot, by: host).map { PlacedInstance(slot: slot, host: host, claim: $0) }
             }
@@ -58,5 +58,5 @@ extension HostPlacer {
 package struct PlacedInstance: Hashable, Sendable {
     package let slot: Slot
     package let host: String
-    package let claim: HostSheet.Claim
+    package let claim: HostStatus.Assignment
 }

@@ -9,53 +9,54 @@ extension HostPlacer {
         lookForOpenSlots()
         var loads: HostLoads?
         for name in openSlots.keys.sorted() {
-            guard let wish = wishes[name] else { continue }
-            let areMet = wish.needs.allSatisfy { isMet($0) }
-            refuseWithoutRoom(wish)
+            guard let spec = specs[name] else { continue }
+            let areMet = spec.needs.allSatisfy { isMet($0) }
+            refuseWithoutRoom(spec)
             for slot in openSlots[name] ?? []
-            where isWanted(slot, wish, mayBegin: areMet || isReplacement(slot, wish), &loads, at: now) {
-                if isReplacement(slot, wish) { replacements.insert(slot) }
-                orders.append(claim(slot, wish))
-                refuseWithoutRoom(wish)
+            where isWanted(slot, spec, mayBegin: areMet || isReplacement(slot, spec), &loads, at: now) {
+                if isReplacement(slot, spec) { replacements.insert(slot) }
+                orders.append(claim(slot, spec))
+                refuseWithoutRoom(spec)
             }
         }
         ordered.removeAll()
-        settleAsks(at: now)
+        settleReservations(at: now)
         return orders
     }
 
     /// Of a workload for each host every one takes its own, and asks nobody.
     private mutating func takeOwn() -> [Order] {
         var orders: [Order] = []
-        for name in knowledge.everywhere.sorted() where sheet.claims[Slot(name)] == nil {
-            guard let wish = wishes[name] else { continue }
-            refuseWithoutRoom(wish)
-            if isFit(sheet, for: wish) { orders.append(claim(Slot(name), wish)) }
+        for name in knowledge.everywhere.sorted() where hostStatus.claims[Slot(name)] == nil {
+            guard let spec = specs[name] else { continue }
+            refuseWithoutRoom(spec)
+            if isFit(hostStatus, for: spec) { orders.append(claim(Slot(name), spec)) }
         }
         return orders
     }
 
-    private mutating func refuseWithoutRoom(_ wish: PlacedWish) {
-        guard isFit(sheet, for: wish), let lack = lack(for: wish) else { return }
-        sheet.refusals[wish.workload] = HostSheet.Refusal(version: wish.version, reason: lack)
+    private mutating func refuseWithoutRoom(_ spec: PlacedSpec) {
+        guard isFit(hostStatus, for: spec), let lack = lack(for: spec) else { return }
+        hostStatus.refusals[spec.workload] = HostStatus.Refusal(version: spec.version, reason: lack)
     }
 
-    private mutating func claim(_ slot: Slot, _ wish: PlacedWish) -> Order {
-        let epoch = wish.isForEachHost ? 1 : ownEpoch(of: slot)
-        sheet.claims[slot] = HostSheet.Claim(epoch: epoch, version: wish.version, standing: .starting)
+    private mutating func claim(_ slot: Slot, _ spec: PlacedSpec) -> Order {
+        let epoch = spec.isForEachHost ? 1 : ownEpoch(of: slot)
+        hostStatus.claims[slot] = HostStatus.Assignment(
+            epoch: epoch, version: spec.version, standing: .starting)
         withdraw(slot)
         knowledge.doubts.insert(slot.workload)
-        return .start(slot, epoch: epoch, version: wish.version)
+        return .start(slot, epoch: epoch, version: spec.version)
     }
 
     private mutating func lookForOpenSlots() {
         for name in knowledge.doubts {
             openSlots[name] = nil
-            guard let wish = wishes[name], wish.count > 0 else { continue }
-            let open = (0..<wish.count).map { Slot(name, $0) }.filter { slot in
+            guard let spec = specs[name], spec.count > 0 else { continue }
+            let open = (0..<spec.count).map { Slot(name, $0) }.filter { slot in
                 // What must not run twice begins once all who had it have said that it has ended.
-                guard wish.place.home.isEmpty else {
-                    return sheet.claims[slot] == nil
+                guard spec.place.home.isEmpty else {
+                    return hostStatus.claims[slot] == nil
                         && (knowledge.claimants[slot] ?? []).allSatisfy { isLeased(name, on: $0) }
                 }
                 return holders(of: slot).allSatisfy { isLeaving(slot, $0) }
@@ -67,14 +68,14 @@ extension HostPlacer {
 
     /// Whether another host's claim may be passed over, since its programs end with its lease.
     func isLeased(_ name: WorkloadName, on host: String) -> Bool {
-        facts.leased.contains(name) && knowledge.hosts[host]?.sheet.details.leases.isEmpty == false
+        facts.leased.contains(name) && knowledge.hosts[host]?.hostStatus.details.leases.isEmpty == false
     }
 
     /// Whether the slot was served before, so that it has had what it needs: where that is away by now, too, it doesn't
     /// wait for it. One that is to change, and serves on meanwhile, does.
-    private func isReplacement(_ slot: Slot, _ wish: PlacedWish) -> Bool {
+    private func isReplacement(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
         knowledge.served.contains(slot)
-            && !holders(of: slot).contains { claim(of: slot, by: $0)?.version != wish.version }
+            && !holders(of: slot).contains { claim(of: slot, by: $0)?.version != spec.version }
     }
 
     // MARK: Asking
@@ -83,42 +84,43 @@ extension HostPlacer {
     ///
     /// - Parameter mayBegin: what it needs is there; the host that asks another one has looked.
     private mutating func isWanted(
-        _ slot: Slot, _ wish: PlacedWish, mayBegin: Bool, _ loads: inout HostLoads?, at now: MonotonicTime
+        _ slot: Slot, _ spec: PlacedSpec, mayBegin: Bool, _ loads: inout HostLoads?, at now: MonotonicTime
     ) -> Bool {
         let epoch = nextEpoch(of: slot)
         // One for an earlier claim was answered by that.
-        if let own = sheet.asks[slot], own.epoch < epoch { withdraw(slot) }
+        if let own = hostStatus.asks[slot], own.epoch < epoch { withdraw(slot) }
         func rank(_ host: String) -> UInt64 { HostRanking.rank(host, for: slot) }
         let asks = (knowledge.askers[slot] ?? []).compactMap { asker -> (rank: UInt64, host: String)? in
-            guard knowledge.living.contains(asker), let ask = knowledge.hosts[asker]?.sheet.asks[slot],
+            guard knowledge.living.contains(asker), let ask = knowledge.hosts[asker]?.hostStatus.asks[slot],
                 ask.epoch >= epoch
             else { return nil }
             return (rank(asker), ask.host)
         }
         if let first = asks.min(by: { $0.rank < $1.rank }),
-            sheet.asks[slot] == nil || first.rank < rank(sheet.host)
+            hostStatus.asks[slot] == nil || first.rank < rank(hostStatus.host)
         {
             withdraw(slot)
-            return first.host == sheet.host && sheet.claims[slot] == nil && mayTake(slot, wish, sheet)
+            return first.host == hostStatus.host && hostStatus.claims[slot] == nil
+                && mayTake(slot, spec, hostStatus)
         }
         guard mayBegin,
-            sheet.asks[slot] != nil || ordered.contains(slot.workload)
+            hostStatus.asks[slot] != nil || ordered.contains(slot.workload)
                 || !knowledge.isAlone && isFirst(for: slot.workload)
         else { return false }
-        return ask(for: slot, wish, epoch, &loads, at: now) == sheet.host
+        return ask(for: slot, spec, epoch, &loads, at: now) == hostStatus.host
     }
 
     /// Waits for the host that was asked, or asks another one.
     ///
     /// - Returns: the host that is to take the slot; nil where none can.
     private mutating func ask(
-        for slot: Slot, _ wish: PlacedWish, _ epoch: UInt64, _ loads: inout HostLoads?, at now: MonotonicTime
+        for slot: Slot, _ spec: PlacedSpec, _ epoch: UInt64, _ loads: inout HostLoads?, at now: MonotonicTime
     ) -> String? {
         var passed: Set<String> = []
-        if let asked = sheet.asks[slot]?.host, let own = ownAsks[slot] {
+        if let asked = hostStatus.asks[slot]?.host, let own = ownReservations[slot] {
             let isPatient = now - own.madeAt < Limits.askSpan
-            if isPatient, knowledge.living.contains(asked), let host = knowledge.hosts[asked]?.sheet,
-                mayTake(slot, wish, host)
+            if isPatient, knowledge.living.contains(asked), let host = knowledge.hosts[asked]?.hostStatus,
+                mayTake(slot, spec, host)
             {
                 wake(at: own.madeAt + Limits.askSpan)
                 return asked
@@ -126,42 +128,44 @@ extension HostPlacer {
             passed = isPatient ? own.passed : own.passed.union([asked])
         }
         withdraw(slot)
-        guard let host = choose(slot, wish, passed, &loads) else {
+        guard let host = choose(slot, spec, passed, &loads) else {
             // Those who were passed over may answer by now.
             if !passed.isEmpty { wake(at: now + Limits.askSpan) }
             return nil
         }
-        guard host != sheet.host else { return host }
-        sheet.asks[slot] = HostSheet.Ask(host: host, epoch: epoch)
-        ownAsks[slot] = OwnAsk(madeAt: now, passed: passed)
+        guard host != hostStatus.host else { return host }
+        hostStatus.asks[slot] = HostStatus.Reservation(host: host, epoch: epoch)
+        ownReservations[slot] = OwnReservation(madeAt: now, passed: passed)
         wake(at: now + Limits.askSpan)
         return host
     }
 
     /// Where it has failed on all hosts, and runs on none, any of them tries it again.
-    func mayTake(_ slot: Slot, _ wish: PlacedWish, _ host: HostSheet) -> Bool {
-        if isFit(host, for: wish) { return true }
-        guard hasFailed(wish, on: host), holders(of: slot).isEmpty else { return false }
+    func mayTake(_ slot: Slot, _ spec: PlacedSpec, _ host: HostStatus) -> Bool {
+        if isFit(host, for: spec) { return true }
+        guard hasFailed(spec, on: host), holders(of: slot).isEmpty else { return false }
         var healthy = host
-        healthy.refusals[wish.workload] = nil
-        return isFit(healthy, for: wish) && !livingHosts.contains { isFit($0, for: wish) }
+        healthy.refusals[spec.workload] = nil
+        return isFit(healthy, for: spec) && !livingHosts.contains { isFit($0, for: spec) }
     }
 
     /// Above that of each claim that is known.
     private func nextEpoch(of slot: Slot) -> UInt64 {
         let claims = (knowledge.claimants[slot] ?? []).compactMap { claim(of: slot, by: $0)?.epoch }
-        return 1 + max(claims.max() ?? 0, sheet.claims[slot]?.epoch ?? 0)
+        return 1 + max(claims.max() ?? 0, hostStatus.claims[slot]?.epoch ?? 0)
     }
 
     /// That of a claim of this host's: above its own from its last life, too. A host that has heard nobody doesn't know which
     /// one has taken the slot over since: it leaves that one the better claim, and those that began before it.
     private func ownEpoch(of slot: Slot) -> UInt64 {
-        max(nextEpoch(of: slot), 1 + (formerEpochs[slot] ?? 0), knowledge.hasHeardNobody ? sheet.begun : 0)
+        max(
+            nextEpoch(of: slot), 1 + (formerEpochs[slot] ?? 0),
+            knowledge.hasHeardNobody ? hostStatus.begun : 0)
     }
 
     /// Whether this host finds places for a workload whose own finder is gone.
     func isFirst(for workload: WorkloadName) -> Bool {
-        let own = HostRanking.rank(sheet.host, for: Slot(workload))
+        let own = HostRanking.rank(hostStatus.host, for: Slot(workload))
         return knowledge.living.allSatisfy {
             HostRanking.rank($0, for: Slot(workload)) > own || facts.earlier.isUnaware($0, of: workload)
         }
@@ -169,39 +173,39 @@ extension HostPlacer {
 
     /// The host with the fewest of the workload's instances, and of those the least loaded. Hosts under pressure come last.
     func choose(
-        _ slot: Slot, _ wish: PlacedWish, _ passed: Set<String>, _ loads: inout HostLoads?
+        _ slot: Slot, _ spec: PlacedSpec, _ passed: Set<String>, _ loads: inout HostLoads?
     ) -> String? {
-        var known = loads ?? HostLoads(knowledge, sheet)
-        known.count(wish, knowledge, sheet)
+        var known = loads ?? HostLoads(knowledge, hostStatus)
+        known.count(spec, knowledge, hostStatus)
         let fit = livingHosts.filter { host in
-            !passed.contains(host.host) && host.claims[slot] == nil && mayTake(slot, wish, host)
-                && known.hasRoom(on: host, for: wish)
+            !passed.contains(host.host) && host.claims[slot] == nil && mayTake(slot, spec, host)
+                && known.hasRoom(on: host, for: spec)
         }
         let eased = fit.filter { $0.details.pressure == nil }
         let orders = (eased.isEmpty ? fit : eased).map {
-            (known.order(of: $0, for: wish), HostRanking.rank($0.host, for: slot), $0.host)
+            (known.order(of: $0, for: spec), HostRanking.rank($0.host, for: slot), $0.host)
         }
         let best = orders.min { ($0.0.0, $0.0.1, $0.1) < ($1.0.0, $1.0.1, $1.1) }?.2
-        if let best { known.add(slot, wish, on: best) }
+        if let best { known.add(slot, spec, on: best) }
         loads = known
         return best
     }
 
     private mutating func withdraw(_ slot: Slot) {
-        guard sheet.asks[slot] != nil else { return }
-        sheet.asks[slot] = nil
-        ownAsks[slot] = nil
+        guard hostStatus.asks[slot] != nil else { return }
+        hostStatus.asks[slot] = nil
+        ownReservations[slot] = nil
     }
 
     /// What was taken, or is wanted no more, isn't asked for any longer.
-    private mutating func settleAsks(at now: MonotonicTime) {
-        for slot in sheet.asks.keys where openSlots[slot.workload]?.contains(slot) != true {
-            guard let wish = wishes[slot.workload], slot.number < wish.count else {
+    private mutating func settleReservations(at now: MonotonicTime) {
+        for slot in hostStatus.asks.keys where openSlots[slot.workload]?.contains(slot) != true {
+            guard let spec = specs[slot.workload], slot.number < spec.count else {
                 withdraw(slot)
                 continue
             }
-            let since = ownAsks[slot]?.settledAt ?? now
-            ownAsks[slot]?.settledAt = since
+            let since = ownReservations[slot]?.settledAt ?? now
+            ownReservations[slot]?.settledAt = since
             if now - since >= Limits.settledAskSpan {
                 withdraw(slot)
             } else {

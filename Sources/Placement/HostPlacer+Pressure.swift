@@ -6,7 +6,7 @@ import SidecarProtocol
 
 extension HostPlacer {
     mutating func shed(at now: MonotonicTime) {
-        guard sheet.details.pressure?.isAcute == true else {
+        guard hostStatus.details.pressure?.isAcute == true else {
             shedsAt = nil
             return
         }
@@ -17,21 +17,22 @@ extension HostPlacer {
         shedsAt = now + Limits.spreadSpan
         wake(at: now + Limits.spreadSpan)
         // The largest reservation first, and instances that have siblings before single ones.
-        let movable = sheet.claims.compactMap { slot, claim -> (memory: UInt64, count: UInt32, slot: Slot)? in
-            guard let wish = wishes[slot.workload], wish.mayMove, wish.count > 0,
+        let movable = hostStatus.claims.compactMap {
+            slot, claim -> (memory: UInt64, count: UInt32, slot: Slot)? in
+            guard let spec = specs[slot.workload], spec.mayMove, spec.count > 0,
                 !facts.volumeWriters.contains(slot.workload), claim.standing == .ready, claim.isProved,
-                claim.version == wish.version, easedHost(for: slot, wish) != nil
+                claim.version == spec.version, easedHost(for: slot, spec) != nil
             else { return nil }
-            return (wish.place.reserve.memory, wish.count, slot)
+            return (spec.place.reserve.memory, spec.count, slot)
         }
         guard let slot = movable.max(by: { $0 < $1 })?.slot else { return }
         spreading = (slot, now)
     }
 
     /// The host that would take the slot over; nil where there is none, or that one is under pressure.
-    func easedHost(for slot: Slot, _ wish: PlacedWish) -> String? {
+    func easedHost(for slot: Slot, _ spec: PlacedSpec) -> String? {
         var loads: HostLoads?
-        guard let host = choose(slot, wish, [], &loads),
+        guard let host = choose(slot, spec, [], &loads),
             livingHosts.contains(where: { $0.host == host && $0.details.pressure == nil })
         else { return nil }
         return host

@@ -61,15 +61,15 @@ extension HostPlacer {
     /// - Parameter isChange: one instance has to have shown that the version works.
     package func progress(of name: WorkloadName, in scope: OrderScope, isChange: Bool = false) -> Progress {
         var progress = Progress()
-        guard let wish = wishes[name] else { return progress }
-        let all = lastingInstances(of: wish)
-        let newest = all.filter { $0.claim.version == wish.version }
-        progress.wanted = wish.isForEachHost ? max(1, all.count) : Int(wish.count)
+        guard let spec = specs[name] else { return progress }
+        let all = lastingInstances(of: spec)
+        let newest = all.filter { $0.claim.version == spec.version }
+        progress.wanted = spec.isForEachHost ? max(1, all.count) : Int(spec.count)
         progress.running = newest.filter { instance in
             instance.claim.signs.contains(.settled) && (scope == .host || instance.claim.isServing)
         }
-        progress.former = all.filter { $0.claim.version != wish.version && $0.claim.standing != .starting }
-        if Set(progress.running.map(\.slot)).count >= Int(wish.count),
+        progress.former = all.filter { $0.claim.version != spec.version && $0.claim.standing != .starting }
+        if Set(progress.running.map(\.slot)).count >= Int(spec.count),
             progress.running.count >= progress.wanted,
             !isChange || progress.running.isEmpty || hasProved(name)
         {
@@ -87,18 +87,18 @@ extension HostPlacer {
 
     /// Whether an instance has shown that the newest version works.
     package func hasProved(_ name: WorkloadName) -> Bool {
-        guard let wish = wishes[name] else { return false }
-        return instances(of: wish).contains { $0.claim.version == wish.version && $0.claim.isProved }
+        guard let spec = specs[name] else { return false }
+        return instances(of: spec).contains { $0.claim.version == spec.version && $0.claim.isProved }
     }
 
     /// Nil where nothing of the workload waits.
     package func holdup(of name: WorkloadName, in scope: OrderScope) -> Holdup? {
-        guard let wish = wishes[name], wish.isWanted else { return nil }
-        if let need = needHoldup(of: wish, in: scope, before: []) { return need }
-        let all = instances(of: wish)
-        let former = all.filter { $0.claim.version != wish.version }
+        guard let spec = specs[name], spec.isWanted else { return nil }
+        if let need = needHoldup(of: spec, in: scope, before: []) { return need }
+        let all = instances(of: spec)
+        let former = all.filter { $0.claim.version != spec.version }
         guard !former.isEmpty else { return nil }
-        if let tried = all.first(where: { $0.claim.version == wish.version && !$0.claim.isProved }) {
+        if let tried = all.first(where: { $0.claim.version == spec.version && !$0.claim.isProved }) {
             return .trial(tried, hasFailed: hasFailed(tried, in: scope))
         }
         return former.lazy.compactMap { budgetWait(of: $0.slot, on: $0.host) }.first.map { .budget($0) }
@@ -106,20 +106,20 @@ extension HostPlacer {
 
     /// Its slots that no host has.
     package func unassigned(of name: WorkloadName) -> [Slot] {
-        guard let wish = wishes[name] else { return [] }
-        return (0..<(wish.isForEachHost ? 1 : wish.count)).map { Slot(name, $0) }.filter { slot in
-            sheet.claims[slot] == nil && holders(of: slot).isEmpty
+        guard let spec = specs[name] else { return [] }
+        return (0..<(spec.isForEachHost ? 1 : spec.count)).map { Slot(name, $0) }.filter { slot in
+            hostStatus.claims[slot] == nil && holders(of: slot).isEmpty
         }
     }
 
     /// Without those that are to go to another host.
-    private func lastingInstances(of wish: PlacedWish) -> [PlacedInstance] {
-        guard wish.isWanted else { return [] }
+    private func lastingInstances(of spec: PlacedSpec) -> [PlacedInstance] {
+        guard spec.isWanted else { return [] }
         let hasOpenHost = livingHosts.contains { $0.duty == .open }
         let hosts = livingHosts.filter { host in
-            (host.duty != .drained || !hasOpenHost) && wish.place.conditions.allSatisfy(host.meets)
+            (host.duty != .drained || !hasOpenHost) && spec.place.conditions.allSatisfy(host.meets)
         }.map(\.host)
-        return instances(of: wish).filter { hosts.contains($0.host) || $0.claim.standing == .completed }
+        return instances(of: spec).filter { hosts.contains($0.host) || $0.claim.standing == .completed }
     }
 
     private func hasFailed(_ instance: PlacedInstance, in scope: OrderScope) -> Bool {
@@ -129,10 +129,10 @@ extension HostPlacer {
     private func isRefused(_ name: WorkloadName, isClaimed: Bool) -> Bool {
         let answers = answers(to: name)
         let isTried = answers.contains(where: \.isStarting)
-        func has(_ kind: HostSheet.Refusal.Kind) -> Bool { answers.contains { $0.refusal?.kind == kind } }
+        func has(_ kind: HostStatus.Refusal.Kind) -> Bool { answers.contains { $0.refusal?.kind == kind } }
         // An instance goes on by a former version, since its host lacks something for this one.
         let stale =
-            wishes[name].map { wish in instances(of: wish).filter { $0.claim.version != wish.version } } ?? []
+            specs[name].map { spec in instances(of: spec).filter { $0.claim.version != spec.version } } ?? []
         let isUnprepared = answers.contains { answer in
             answer.refusal?.kind == .obstacle
                 && stale.contains { $0.host == answer.host && $0.claim.standing != .leaving }
@@ -144,22 +144,22 @@ extension HostPlacer {
     }
 
     /// - Parameter before: the workloads that wait for this one.
-    private func needHoldup(of wish: PlacedWish, in scope: OrderScope, before: Set<WorkloadName>) -> Holdup? {
-        guard !wish.needs.isEmpty else { return nil }
-        let all = instances(of: wish)
+    private func needHoldup(of spec: PlacedSpec, in scope: OrderScope, before: Set<WorkloadName>) -> Holdup? {
+        guard !spec.needs.isEmpty else { return nil }
+        let all = instances(of: spec)
         let need: Need?
-        if all.count < max(1, Int(wish.count)) {
-            need = wish.needs.first { !isMet($0) }
-        } else if all.contains(where: { $0.claim.version != wish.version }) {
-            need = awaitedNeed(of: wish, byNewest: true)
+        if all.count < max(1, Int(spec.count)) {
+            need = spec.needs.first { !isMet($0) }
+        } else if all.contains(where: { $0.claim.version != spec.version }) {
+            need = awaitedNeed(of: spec, byNewest: true)
         } else {
-            need = all.allSatisfy { $0.claim.signs.contains(.started) } ? nil : awaitedNeed(of: wish)
+            need = all.allSatisfy { $0.claim.signs.contains(.started) } ? nil : awaitedNeed(of: spec)
         }
-        return need.map { .need($0, state(of: $0, in: scope, before: before.union([wish.workload]))) }
+        return need.map { .need($0, state(of: $0, in: scope, before: before.union([spec.workload]))) }
     }
 
     package func state(of need: Need, in scope: OrderScope, before: Set<WorkloadName> = []) -> Holdup.Needed {
-        guard let needed = wishes[need.workload], !needed.isRemoved else { return .unknown }
+        guard let needed = specs[need.workload], !needed.isRemoved else { return .unknown }
         guard !before.contains(need.workload) else { return .circular }
         guard needed.isWanted else { return .stopped }
         if let other = needHoldup(of: needed, in: scope, before: before) {

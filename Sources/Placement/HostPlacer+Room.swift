@@ -5,19 +5,19 @@ import SidecarProtocol
 
 extension HostPlacer {
     /// By what the host says of itself; its room is its own matter.
-    func isFit(_ host: HostSheet?, for wish: PlacedWish) -> Bool {
-        guard let host, !facts.earlier.isUnaware(host.host, of: wish.workload) else { return false }
-        return obstacle(host, wish) == nil && host.refusals[wish.workload]?.version != wish.version
+    func isFit(_ host: HostStatus?, for spec: PlacedSpec) -> Bool {
+        guard let host, !facts.earlier.isUnaware(host.host, of: spec.workload) else { return false }
+        return obstacle(host, spec) == nil && host.refusals[spec.workload]?.version != spec.version
     }
 
     /// Why a host may not have it; nil where it may.
-    func obstacle(_ host: HostSheet, _ wish: PlacedWish) -> HostAnswer.Obstacle? {
-        if host.duty != .open, !wish.ignoresDuty { return .duty(host.duty) }
-        if !wish.place.home.isEmpty, wish.place.home != host.host { return .home(wish.place.home) }
-        if let condition = wish.place.conditions.first(where: { !host.meets($0) }) {
+    func obstacle(_ host: HostStatus, _ spec: PlacedSpec) -> HostAnswer.Obstacle? {
+        if host.duty != .open, !spec.ignoresDuty { return .duty(host.duty) }
+        if !spec.place.home.isEmpty, spec.place.home != host.host { return .home(spec.place.home) }
+        if let condition = spec.place.conditions.first(where: { !host.meets($0) }) {
             return .condition(condition)
         }
-        for volume in wish.volumes.sorted() where !host.volumes.contains(volume) {
+        for volume in spec.volumes.sorted() where !host.volumes.contains(volume) {
             let there = allHosts.filter {
                 $0.volumes.contains(volume) || !$0.details.copies(of: [volume]).isEmpty
             }
@@ -29,8 +29,8 @@ extension HostPlacer {
     /// What all claims of this host reserve.
     package var reserved: PlaceSettings.Reserve {
         var sum = PlaceSettings.Reserve()
-        for slot in sheet.claims.keys {
-            guard let reserve = wishes[slot.workload]?.place.reserve else { continue }
+        for slot in hostStatus.claims.keys {
+            guard let reserve = specs[slot.workload]?.place.reserve else { continue }
             sum.memory += reserve.memory
             sum.processors += reserve.processors
         }
@@ -39,7 +39,7 @@ extension HostPlacer {
 
     /// Whether the workload has a single instance, and this host has room for a second one while the first ends.
     package func hasRoomBeside(_ name: WorkloadName) -> Bool {
-        wishes[name].map { $0.count == 1 && lack(for: $0) == nil } ?? false
+        specs[name].map { $0.count == 1 && lack(for: $0) == nil } ?? false
     }
 
     /// The living host that looks for newer images of the workload. It needs an operator's key for the name.
@@ -52,14 +52,14 @@ extension HostPlacer {
     }
 
     /// What one more needs, and isn't there; nil where there is room.
-    func lack(for wish: PlacedWish) -> String? {
-        let (used, need) = (reserved, wish.place.reserve)
-        if need.memory > 0, used.memory + need.memory > sheet.capacity.memory {
-            let free = sheet.capacity.memory - min(used.memory, sheet.capacity.memory)
+    func lack(for spec: PlacedSpec) -> String? {
+        let (used, need) = (reserved, spec.place.reserve)
+        if need.memory > 0, used.memory + need.memory > hostStatus.capacity.memory {
+            let free = hostStatus.capacity.memory - min(used.memory, hostStatus.capacity.memory)
             return "it has \(free >> 20) MiB left to reserve, of the \(need.memory >> 20) that are needed"
         }
-        if need.processors > 0, used.processors + need.processors > sheet.capacity.processors {
-            let free = sheet.capacity.processors - min(used.processors, sheet.capacity.processors)
+        if need.processors > 0, used.processors + need.processors > hostStatus.capacity.processors {
+            let free = hostStatus.capacity.processors - min(used.processors, hostStatus.capacity.processors)
             return "it has \(Double(free) / 1000) processors left to reserve, of the "
                 + "\(Double(need.processors) / 1000) that are needed"
         }

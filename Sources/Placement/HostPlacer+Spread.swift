@@ -11,9 +11,9 @@ import SidecarProtocol
 extension HostPlacer {
     mutating func spread(at now: MonotonicTime) {
         if let (slot, since) = spreading {
-            let isTaken = holders(of: slot).contains { $0 != sheet.host }
-            let isCurrent = sheet.claims[slot].map {
-                $0.isServing && $0.version == wishes[slot.workload]?.version
+            let isTaken = holders(of: slot).contains { $0 != hostStatus.host }
+            let isCurrent = hostStatus.claims[slot].map {
+                $0.isServing && $0.version == specs[slot.workload]?.version
             }
             // No other host has taken it after all.
             let isInVain = !isTaken && now - since >= Limits.unstartedSpan
@@ -24,7 +24,7 @@ extension HostPlacer {
             spreading = nil
             spreadsAt = now + (isInVain ? Limits.steadySpan : Limits.spreadSpan)
         }
-        guard !knowledge.living.isEmpty, sheet.claims.count > 1 else { return }
+        guard !knowledge.living.isEmpty, hostStatus.claims.count > 1 else { return }
         let due = max(spreadsAt ?? now, knowledge.changedAt + Limits.steadySpan)
         guard due <= now else { return wake(at: due) }
         spreadsAt = now + Limits.spreadSpan
@@ -35,22 +35,24 @@ extension HostPlacer {
                 && !host.claims.values.contains { $0.standing == .leaving || $0.standing == .ending }
         }
         // All hosts come to the same one.
-        guard isQuiet, let (host, slot) = crowded.min(by: { $0.0 < $1.0 }), host == sheet.host else { return }
+        guard isQuiet, let (host, slot) = crowded.min(by: { $0.0 < $1.0 }), host == hostStatus.host else {
+            return
+        }
         spreading = (slot, now)
     }
 
     /// An instance that another host would take which has at least two fewer of them.
-    private func surplus(of host: HostSheet) -> Slot? {
+    private func surplus(of host: HostStatus) -> Slot? {
         let groups = Dictionary(grouping: host.claims.keys, by: \.workload).filter { $0.value.count > 1 }
         for (name, slots) in groups.sorted(by: { $0.key < $1.key }) {
-            guard let wish = wishes[name], wish.mayMove, let slot = slots.max() else { continue }
-            let all = instances(of: wish)
-            guard all.count == Int(wish.count),
+            guard let spec = specs[name], spec.mayMove, let slot = slots.max() else { continue }
+            let all = instances(of: spec)
+            guard all.count == Int(spec.count),
                 all.allSatisfy({
-                    $0.claim.standing == .ready && $0.claim.isProved && $0.claim.version == wish.version
+                    $0.claim.standing == .ready && $0.claim.isProved && $0.claim.version == spec.version
                 })
             else { continue }
-            guard let target = easedHost(for: slot, wish),
+            guard let target = easedHost(for: slot, spec),
                 all.count(where: { $0.host == target }) + 2 <= slots.count
             else { continue }
             return slot

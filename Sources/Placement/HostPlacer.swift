@@ -4,7 +4,7 @@
 //
 //   A workload's instances are slots. A slot that no living host claims is open, and one host has to find it a place:
 //   the one where it was applied, and later the first of the living in the workload's order. That one knows what all
-//   others have promised, and asks the least loaded. It says so in its sheet, ahead of the order itself, so that nobody
+//   others have promised, and asks the least loaded. It says so in its host status, ahead of the order itself, so that nobody
 //   else asks, and all count what was asked as taken:
 //
 //     open ── one host asks another ──► that one has room, claims the slot and starts it
@@ -16,7 +16,7 @@
 //   Then the claim of the lower epoch stays, which is the one that ran before, and the others end once that one is
 //   ready. So a cut ends nothing that ran.
 //
-//   Hosts are judged by their heartbeats alone, and by the reader's own clock. What isn't known ends nothing: a wish
+//   Hosts are judged by their heartbeats alone, and by the reader's own clock. What isn't known ends nothing: a spec
 //   is removed by a word that says so, never by being absent.
 //
 //   A host alone is a domain of one: it hears nobody, and so takes every slot itself.
@@ -29,11 +29,11 @@ import SidecarProtocol
 package struct HostPlacer: Sendable {
     /// What the host knows of itself at this moment.
     package struct Facts: Sendable {
-        package var duty = HostSheet.Duty.open
+        package var duty = HostStatus.Duty.open
         package var capacity = PlaceSettings.Reserve()
         package var labels: [String: String] = [:]
         package var volumes: Set<String> = []
-        package var details = HostSheet.Details()
+        package var details = HostStatus.Details()
         /// It has just begun to listen: it says what it has, and decides nothing yet.
         package var isNewcomer = false
         /// Why it can't run some workloads, whatever room it has.
@@ -79,12 +79,12 @@ package struct HostPlacer: Sendable {
 
     /// Given again and again, until the launches show that it was done.
     package enum Order: Hashable, Sendable {
-        /// Run it by this version of its wish, in place of another one.
+        /// Run it by this version of its spec, in place of another one.
         case start(Slot, epoch: UInt64, version: UInt64)
         case end(Slot, why: String)
     }
 
-    struct OwnAsk: Sendable {
+    struct OwnReservation: Sendable {
         var madeAt: MonotonicTime
         /// Since when somebody has had the slot.
         var settledAt: MonotonicTime?
@@ -92,12 +92,12 @@ package struct HostPlacer: Sendable {
         var passed: Set<String> = []
     }
 
-    package internal(set) var sheet: HostSheet
+    package internal(set) var hostStatus: HostStatus
     var knowledge = Knowledge()
-    package var wishes: [WorkloadName: PlacedWish] { knowledge.wishes }
+    package var specs: [WorkloadName: PlacedSpec] { knowledge.specs }
     /// Slots of each workload that no living host has, or only one that is to hand them over.
     var openSlots: [WorkloadName: [Slot]] = [:]
-    var ownAsks: [Slot: OwnAsk] = [:]
+    var ownReservations: [Slot: OwnReservation] = [:]
     /// Workloads whose order was given here, and that this host has yet to find places for.
     var ordered: Set<WorkloadName> = []
     /// Since when another host has had what this one runs, too.
@@ -107,7 +107,7 @@ package struct HostPlacer: Sendable {
     /// Since when a slot that others are to miss for a moment is to be taken away here.
     var goingSince: [Slot: MonotonicTime] = [:]
     /// Workloads that didn't run here, until when they aren't tried again.
-    var failures: [WorkloadName: (refusal: HostSheet.Refusal, until: MonotonicTime)] = [:]
+    var failures: [WorkloadName: (refusal: HostStatus.Refusal, until: MonotonicTime)] = [:]
     /// Of what this host had before it began anew.
     var formerEpochs: [Slot: UInt64] = [:]
     /// Versions that others have tried in vain, and that have worked nowhere yet.
@@ -134,25 +134,25 @@ package struct HostPlacer: Sendable {
     package var next: MonotonicTime? { .earlier(wakesAt, knowledge.nextSilence) }
 
     /// - Parameter begun: by the wall clock, in milliseconds.
-    package init(host: String, begun: UInt64) { sheet = HostSheet(host: host, begun: begun) }
+    package init(host: String, begun: UInt64) { hostStatus = HostStatus(host: host, begun: begun) }
 
     // MARK: Knowledge
 
     /// - Parameter isNew: whether the order was given here, so that this host finds the places.
-    package mutating func take(_ wish: PlacedWish, isNew: Bool = false) {
-        knowledge.take(wish)
-        if isNew { ordered.insert(wish.workload) }
+    package mutating func take(_ spec: PlacedSpec, isNew: Bool = false) {
+        knowledge.take(spec)
+        if isNew { ordered.insert(spec.workload) }
     }
 
     /// Another placer decides about the workload from now on. Nothing of it ends.
     package mutating func release(_ name: WorkloadName) {
         knowledge.release(name)
-        sheet.claims = sheet.claims.filter { $0.key.workload != name }
+        hostStatus.claims = hostStatus.claims.filter { $0.key.workload != name }
     }
 
     /// Whether this host has the slot, or may yet get it.
     package func mayGet(_ slot: Slot) -> Bool {
-        sheet.claims[slot] != nil || openSlots[slot.workload]?.contains(slot) == true
+        hostStatus.claims[slot] != nil || openSlots[slot.workload]?.contains(slot) == true
     }
 
     /// A host's heartbeat: any other number than before.
@@ -175,32 +175,36 @@ package struct HostPlacer: Sendable {
     }
 
     /// Has other hosts take its status once more, though it says the same.
-    package mutating func repeatStatus() { sheet.number += 1 }
+    package mutating func repeatStatus() { hostStatus.number += 1 }
 
     /// Believes it again.
     package mutating func readmit(_ host: String) { knowledge.readmit(host) }
 
     /// One that is older than what is known changes nothing.
-    package mutating func take(_ other: HostSheet, at now: MonotonicTime) {
-        guard other.host == sheet.host else { return knowledge.take(other, at: now) }
-        if other.begun != sheet.begun {
+    package mutating func take(_ other: HostStatus, at now: MonotonicTime) {
+        guard other.host == hostStatus.host else { return knowledge.take(other, at: now) }
+        if other.begun != hostStatus.begun {
             formerEpochs.merge(other.claims.mapValues(\.epoch)) { max($0, $1) }
         }
         // This host's own, from before its clock was set back.
-        if other.isLater(than: sheet), other.begun >= sheet.begun { sheet.begun = other.begun + 1 }
+        if other.isLater(than: hostStatus), other.begun >= hostStatus.begun {
+            hostStatus.begun = other.begun + 1
+        }
     }
 
-    /// Sheets of all other hosts that were ever heard of.
-    package var others: [HostSheet] { knowledge.hosts.values.map(\.sheet) }
+    /// Host statuses of all other hosts that were ever heard of.
+    package var others: [HostStatus] { knowledge.hosts.values.map(\.hostStatus) }
 
     /// The same and this one, by their names.
-    package var allHosts: [HostSheet] { (others + [sheet]).sorted { $0.host < $1.host } }
+    package var allHosts: [HostStatus] { (others + [hostStatus]).sorted { $0.host < $1.host } }
 
     /// This one, and those that were alive at the last decision.
-    var livingHosts: [HostSheet] { [sheet] + knowledge.living.compactMap { knowledge.hosts[$0]?.sheet } }
+    var livingHosts: [HostStatus] {
+        [hostStatus] + knowledge.living.compactMap { knowledge.hosts[$0]?.hostStatus }
+    }
 
     package func isAlive(_ host: String, at now: MonotonicTime) -> Bool {
-        host == sheet.host || knowledge.isAlive(host, at: now)
+        host == hostStatus.host || knowledge.isAlive(host, at: now)
     }
 
     // MARK: Decisions
@@ -217,20 +221,22 @@ package struct HostPlacer: Sendable {
     ) -> [Order] {
         stayAwake(at: now)
         wakesAt = nil
-        let before = sheet
-        (sheet.duty, sheet.capacity) = (facts.duty, facts.capacity)
-        (sheet.labels, sheet.volumes, sheet.details) = (facts.labels, facts.volumes, facts.details)
-        (self.facts, sheet.setbacks) = (facts, facts.setbacks)
-        if sheet.duty != before.duty || sheet.labels != before.labels { knowledge.doubtAll() }
+        let before = hostStatus
+        (hostStatus.duty, hostStatus.capacity) = (facts.duty, facts.capacity)
+        (hostStatus.labels, hostStatus.volumes, hostStatus.details) = (
+            facts.labels, facts.volumes, facts.details
+        )
+        (self.facts, hostStatus.setbacks) = (facts, facts.setbacks)
+        if hostStatus.duty != before.duty || hostStatus.labels != before.labels { knowledge.doubtAll() }
         // Another version, or the same one after another, is tried anew.
         failures = failures.filter {
-            $0.value.until > now && $0.value.refusal.version == wishes[$0.key]?.version
+            $0.value.until > now && $0.value.refusal.version == specs[$0.key]?.version
         }
-        failedVersions = failedVersions.filter { $0.value == wishes[$0.key]?.version }
-        sheet.refusals = failures.mapValues(\.refusal)
+        failedVersions = failedVersions.filter { $0.value == specs[$0.key]?.version }
+        hostStatus.refusals = failures.mapValues(\.refusal)
         for (name, obstacle) in facts.obstacles {
-            guard let wish = wishes[name] else { continue }
-            sheet.refusals[name] = HostSheet.Refusal(version: wish.version, reason: obstacle)
+            guard let spec = specs[name] else { continue }
+            hostStatus.refusals[name] = HostStatus.Refusal(version: spec.version, reason: obstacle)
         }
         knowledge.noteLiving(at: now)
         adopt(launches)
@@ -240,14 +246,14 @@ package struct HostPlacer: Sendable {
             spread(at: now)
             shed(at: now)
             orders = keepClaims(launches, at: now)
-            if sheet.claims != before.claims {
-                knowledge.doubtChanges(from: before, to: sheet)
-                knowledge.noteServing(sheet)
+            if hostStatus.claims != before.claims {
+                knowledge.doubtChanges(from: before, to: hostStatus)
+                knowledge.noteServing(hostStatus)
             }
             orders += fillOpenSlots(at: now)
             holdForNeeds()
         }
-        if sheet != before { sheet.number += 1 }
+        if hostStatus != before { hostStatus.number += 1 }
         return orders
     }
 

@@ -24,7 +24,7 @@ package struct InstanceSigns: OptionSet, Hashable, Sendable {
     package static let completed: InstanceSigns = [.started, .succeeded, .settled]
 
     /// The usual ones, which hosts leave out of their status; hosts of earlier releases state none.
-    init(usualFor standing: HostSheet.Claim.Standing) {
+    init(usualFor standing: HostStatus.Assignment.Standing) {
         switch standing {
         case .ready, .leaving: self = .ready
         case .completed: self = .completed

@@ -5,11 +5,11 @@ import SidecarProtocol
 
 struct Knowledge: Sendable {
     struct KnownHost: Sendable {
-        var sheet: HostSheet
+        var hostStatus: HostStatus
         var beat: UInt64
-        /// When the beat was last another one, or its sheet was first read.
+        /// When the beat was last another one, or its host status was first read.
         var heardAt: MonotonicTime
-        /// How many of its heartbeats were heard. After some, its sheet is that of its present life.
+        /// How many of its heartbeats were heard. After some, its host status is that of its present life.
         var beats = 0
         /// What its instances use, by its last heartbeat.
         var usages: [Slot: InstanceScaler.Usage] = [:]
@@ -20,7 +20,7 @@ struct Knowledge: Sendable {
     }
 
     private(set) var hosts: [String: KnownHost] = [:]
-    private(set) var wishes: [WorkloadName: PlacedWish] = [:]
+    private(set) var specs: [WorkloadName: PlacedSpec] = [:]
     /// Of those for which each host takes its own.
     private(set) var everywhere: Set<WorkloadName> = []
     /// Of those whose number goes by their work.
@@ -30,7 +30,7 @@ struct Knowledge: Sendable {
     private(set) var askers: [Slot: [String]] = [:]
     /// The other hosts that were alive at the last decision.
     private(set) var living: Set<String> = []
-    /// Those that are known from the disk, and weren't heard yet. They may run what their sheets say for longer than others
+    /// Those that are known from the disk, and weren't heard yet. They may run what their host statuses say for longer than others
     /// that are silent, since this host may be the one that was away.
     private(set) var absent: Set<String> = []
     /// When a host came or went last.
@@ -42,61 +42,61 @@ struct Knowledge: Sendable {
     /// Hosts that were removed, and when, by the wall clock.
     private var forgotten: [String: UInt64] = [:]
 
-    mutating func take(_ wish: PlacedWish) {
-        let name = wish.workload
-        var wish = wish
-        wish.scaled = wishes[name]?.scaled
-        wishes[name] = wish
-        if wish.isScaled { scaled.insert(name) } else { scaled.remove(name) }
-        if wish.isForEachHost { everywhere.insert(name) } else { everywhere.remove(name) }
+    mutating func take(_ spec: PlacedSpec) {
+        let name = spec.workload
+        var spec = spec
+        spec.scaled = specs[name]?.scaled
+        specs[name] = spec
+        if spec.isScaled { scaled.insert(name) } else { scaled.remove(name) }
+        if spec.isForEachHost { everywhere.insert(name) } else { everywhere.remove(name) }
         doubts.insert(name)
         // What was stopped begins as for the first time.
-        if wish.isRemoved || wish.place.count == .number(0) { served = served.filter { $0.workload != name } }
+        if spec.isRemoved || spec.place.count == .number(0) { served = served.filter { $0.workload != name } }
     }
 
     mutating func release(_ name: WorkloadName) {
-        var wish = PlacedWish(workload: name, version: 0)
-        wish.isRemoved = true
-        take(wish)
-        wishes[name] = nil
+        var spec = PlacedSpec(workload: name, version: 0)
+        spec.isRemoved = true
+        take(spec)
+        specs[name] = nil
     }
 
     /// How many instances there are to be from now on.
     mutating func scale(_ name: WorkloadName, to count: UInt64) {
-        guard let before = wishes[name]?.count else { return }
-        wishes[name]?.scaled = count
-        if wishes[name]?.count != before { doubts.insert(name) }
+        guard let before = specs[name]?.count else { return }
+        specs[name]?.scaled = count
+        if specs[name]?.count != before { doubts.insert(name) }
     }
 
     // MARK: Hosts
 
-    mutating func take(_ other: HostSheet, at now: MonotonicTime) {
+    mutating func take(_ other: HostStatus, at now: MonotonicTime) {
         if let time = forgotten[other.host], other.begun <= time { return }
         guard let known = hosts[other.host] else {
             // Whether it lives is known once its beat changes; until then it has the benefit of the doubt.
-            hosts[other.host] = KnownHost(sheet: other, beat: 0, heardAt: now)
+            hosts[other.host] = KnownHost(hostStatus: other, beat: 0, heardAt: now)
             return index(nil, other)
         }
-        guard other.isLater(than: known.sheet) else { return }
-        hosts[other.host]?.sheet = other
-        if other.begun != known.sheet.begun {
+        guard other.isLater(than: known.hostStatus) else { return }
+        hosts[other.host]?.hostStatus = other
+        if other.begun != known.hostStatus.begun {
             hosts[other.host]?.falseAlarmAt = nil
             hosts[other.host]?.hasRestarted = true
         }
-        index(known.sheet, other)
+        index(known.hostStatus, other)
     }
 
     mutating func forget(_ host: String, before time: UInt64) {
         forgotten[host] = time
-        guard let known = hosts[host], known.sheet.begun <= time else { return }
+        guard let known = hosts[host], known.hostStatus.begun <= time else { return }
         hosts[host] = nil
-        index(known.sheet, HostSheet(host: host, begun: 0))
+        index(known.hostStatus, HostStatus(host: host, begun: 0))
     }
 
     /// A host that was given up is believed again.
     mutating func readmit(_ host: String) { forgotten[host] = nil }
 
-    private mutating func index(_ old: HostSheet?, _ new: HostSheet) {
+    private mutating func index(_ old: HostStatus?, _ new: HostStatus) {
         let host = new.host
         func note<Value>(_ old: [Slot: Value], _ new: [Slot: Value], in places: inout [Slot: [String]]) {
             for slot in old.keys where new[slot] == nil {
@@ -129,7 +129,7 @@ struct Knowledge: Sendable {
         hosts[host]?.heardAt = now
         hosts[host]?.beats += 1
         hosts[host]?.hasRestarted = false
-        if known.beats + 1 == Knowledge.surelyLiving { noteServing(known.sheet) }
+        if known.beats + 1 == Knowledge.surelyLiving { noteServing(known.hostStatus) }
         let (silence, usual) = (now - known.heardAt, paced(Limits.hostSilenceSpan))
         if known.beats > 0, !known.hasRestarted, silence >= usual, silence < usual * 2 {
             hosts[host]?.falseAlarmAt = now
@@ -146,9 +146,9 @@ struct Knowledge: Sendable {
 
     private static let surelyLiving = 3
 
-    mutating func noteServing(_ sheet: HostSheet) {
-        for (slot, claim) in sheet.claims where claim.isServing {
-            if wishes[slot.workload]?.isWanted == true { served.insert(slot) }
+    mutating func noteServing(_ hostStatus: HostStatus) {
+        for (slot, claim) in hostStatus.claims where claim.isServing {
+            if specs[slot.workload]?.isWanted == true { served.insert(slot) }
         }
     }
 
@@ -184,10 +184,10 @@ struct Knowledge: Sendable {
 
     // MARK: Doubts
 
-    mutating func doubtAll() { doubts = Set(wishes.keys) }
+    mutating func doubtAll() { doubts = Set(specs.keys) }
 
     /// What a host has or says of itself has changed: its workloads' slots may be open, or no more.
-    mutating func doubtChanges(from old: HostSheet?, to new: HostSheet) {
+    mutating func doubtChanges(from old: HostStatus?, to new: HostStatus) {
         guard let old, old.duty == new.duty, old.labels == new.labels else { return doubtAll() }
         for (slot, claim) in new.claims where old.claims[slot] != claim { doubts.insert(slot.workload) }
         for slot in old.claims.keys where new.claims[slot] == nil { doubts.insert(slot.workload) }

@@ -106,7 +106,7 @@ extension Limits {
     /// What anti-entropy and retransmission wait for.
     package static let gossipInterval = MonotonicTime.Span.seconds(1)
     /// How long a launch waits for its state to be read, so that it can say what is wrong with it.
-    package static let stateStartPatience = MonotonicTime.Span.seconds(5)
+    package static let stateStartTimeout = MonotonicTime.Span.seconds(5)
     /// What other replicas say and is refused is logged so often, for each of them and reason.
     package static let refusalLogInterval = MonotonicTime.Span.seconds(60)
     /// Replicas that a replica talks to: one on each other host of the largest domain.

@@ -4,7 +4,7 @@
 //
 //   One thread, one epoll: the socket at which `mesh` asks, its clients, signals, and a descriptor of each launch's
 //   process, which is readable once that has ended. Orders go to a placer (Placing), which assigns instances to this host.
-//   The Keeper says when each of those is started, checked and ended.
+//   The InstanceManager says when each of those is started, checked and ended.
 //
 //   Launches are sessions of their own and live on without the runner. The next one finds them by their records, and
 //   watches them as its own, but for their exit codes, which only a parent hears.
@@ -18,7 +18,7 @@ import SidecarProtocol
 final class Runner {
     struct CheckName: Hashable {
         let slot: Slot
-        let question: Keeper.Question
+        let question: InstanceManager.Question
     }
 
     enum Source {
@@ -40,13 +40,13 @@ final class Runner {
         case delivery(pidfd: Int32)
     }
 
-    let files: KeptFiles
+    let files: ManagedFiles
     let launch: Launch
     let log: (String) -> Void
     private let listener: Int32
     private let signals: Int32
     private let epoll = mesh_epoll_create()
-    var keeper = Keeper()
+    var keeper = InstanceManager()
     var timetable = Timetable()
     var scaling = Scaling()
     var gateway = GatewayWatch()
@@ -84,7 +84,9 @@ final class Runner {
     /// - Parameters:
     ///   - listener: where `mesh` asks.
     ///   - signals: a descriptor of those that end the runner.
-    init(files: KeptFiles, launch: Launch, listener: Int32, signals: Int32, log: @escaping (String) -> Void) {
+    init(
+        files: ManagedFiles, launch: Launch, listener: Int32, signals: Int32, log: @escaping (String) -> Void
+    ) {
         self.files = files
         self.launch = launch
         self.log = log
@@ -139,7 +141,7 @@ final class Runner {
     }
 
     private func isIdle(at now: MonotonicTime) -> Bool {
-        guard keeper.kept.isEmpty, own.placer.sheet.claims.isEmpty, clients == 0, !alerting.isOn else {
+        guard keeper.kept.isEmpty, own.placer.hostStatus.claims.isEmpty, clients == 0, !alerting.isOn else {
             idleUntil = nil
             return false
         }
@@ -206,18 +208,18 @@ final class Runner {
     private func recall() {
         var restored: Set<WorkloadName> = []
         for known in files.load(complain: log) {
-            let name = known.wish.workload
+            let name = known.spec.workload
             let isWithoutOrder =
                 known.placement.map { $0.scope == .host && own.order(of: name) == nil } ?? true
             if isWithoutOrder, restored.insert(name).inserted {
-                own.restore(known.wish, isStopped: !known.isWanted, at: Runner.now())
+                own.restore(known.spec, isStopped: !known.isWanted, at: Runner.now())
             }
             if let placement = known.placement, placement.scope == .domain || !restored.contains(name) {
                 recall(known, by: placement)
                 continue
             }
-            let placement = Keeper.Placement(.host, epoch: 1, version: known.wish.version(turn: 0))
-            try? files.at(known.number).save(known.wish, isWanted: known.isWanted, by: placement)
+            let placement = InstanceManager.Placement(.host, epoch: 1, version: known.spec.version(turn: 0))
+            try? files.at(known.number).save(known.spec, isWanted: known.isWanted, by: placement)
             recall(known, by: placement)
         }
         guard own.works[WorkloadName.domainStore]?.isWanted == true else { return }
@@ -226,31 +228,31 @@ final class Runner {
         }
     }
 
-    private func recall(_ known: KeptFiles.Known, by placement: Keeper.Placement) {
-        let name = Slot(known.wish.workload, known.number)
+    private func recall(_ known: ManagedFiles.Known, by placement: InstanceManager.Placement) {
+        let name = Slot(known.spec.workload, known.number)
         let files = files.at(known.number)
         let record = LaunchRecord.running(by: files.launch(name.workload))
         let pidfd = record.map { mesh_pidfd_open($0.process) } ?? -1
         let process = pidfd >= 0 ? record?.process : nil
         if let process { watch(pidfd, as: .launch(name, process: process, pidfd: pidfd)) }
-        if process != nil { volumeUses.note(known.wish.volumes, at: Runner.wall()) }
+        if process != nil { volumeUses.note(known.spec.volumes, at: Runner.wall()) }
         if process == nil { recordLoss(of: name) }
         let end = process == nil ? files.end(of: name.workload) : nil
         // Another host may run by now what the domain had placed here.
         let isTheirs =
-            placement.scope == .domain && known.isWanted && end == nil && !known.wish.schedule.isSet
+            placement.scope == .domain && known.isWanted && end == nil && !known.spec.schedule.isSet
         guard process != nil || !isTheirs && UInt64(known.number) < Limits.instancesMaximum else {
             return files.remove(name.workload)
         }
         carryOut(
             keeper.recall(
-                known.wish, as: known.number, by: placement, isWanted: known.isWanted, process: process,
+                known.spec, as: known.number, by: placement, isWanted: known.isWanted, process: process,
                 end: end,
                 at: Runner.now()))
-        schedule(known.wish, since: files.time(of: name.workload))
+        schedule(known.spec, since: files.time(of: name.workload))
     }
 
-    func carryOut(_ orders: [Keeper.Order]) {
+    func carryOut(_ orders: [InstanceManager.Order]) {
         for order in orders {
             switch order {
             case .start(let name): start(name)
@@ -274,24 +276,24 @@ final class Runner {
 
     private func start(_ name: Slot) {
         guard let entry = keeper.kept[name] else { return }
-        var wish = entry.wish
+        var spec = entry.spec
         do throws(RunnerFailure) {
             if IdentityPattern.meshOwn.matches(name.workload) {
                 // What mesh itself runs is found beside this program.
                 let own = try RunnerProgram.ownPath()
-                wish.surroundings.append("PATH=\(own[..<(own.lastIndex(of: "/") ?? own.endIndex)])")
+                spec.surroundings.append("PATH=\(own[..<(own.lastIndex(of: "/") ?? own.endIndex)])")
             }
-            if entry.isExtra { try files.at(name.number).save(wish, isWanted: true, by: entry.placement) }
-            wish.environment += try beginLease(of: name)
-            if wish.place.count == .eachHost, entry.placement.scope == .domain, !wish.imageNames.isEmpty,
+            if entry.isExtra { try files.at(name.number).save(spec, isWanted: true, by: entry.placement) }
+            spec.environment += try beginLease(of: name)
+            if spec.place.count == .eachHost, entry.placement.scope == .domain, !spec.imageNames.isEmpty,
                 let host = placing?.host
             {
-                wish.environment.append("\(MeshPaths.instanceHostName)=\(host)")
+                spec.environment.append("\(MeshPaths.instanceHostName)=\(host)")
             }
             files.at(name.number).note(nil, of: name.workload)
             let others = keeper.instances(of: name.workload).filter { $0.slot != name }
             let process = try launch.at(name.number).start(
-                wish, isPlaced: entry.placement.scope == .domain,
+                spec, isPlaced: entry.placement.scope == .domain,
                 hasOthers: others.contains { $0.phase.process != nil })
             let pidfd = mesh_pidfd_open(process)
             guard pidfd >= 0 else {
@@ -302,7 +304,7 @@ final class Runner {
             }
             recordStart(of: entry)
             keeper.started(name, process: process, at: Runner.now())
-            volumeUses.note(wish.volumes, at: Runner.wall())
+            volumeUses.note(spec.volumes, at: Runner.wall())
             watch(pidfd, as: .launch(name, process: process, pidfd: pidfd))
         } catch {
             log("\(name): \(error)")
@@ -317,7 +319,7 @@ final class Runner {
         forgetEndings(of: process)
         endReload(name)
         instances.forget(process)
-        volumeUses.note(keeper.kept[name]?.wish.volumes ?? [], at: Runner.wall())
+        volumeUses.note(keeper.kept[name]?.spec.volumes ?? [], at: Runner.wall())
         keeper.begun[process] = nil
         var status: Int32 = 0
         let isChild = waitpid(process, &status, 0) == process

@@ -41,7 +41,7 @@ package enum RunnerProgram {
                 return 0
             }
             try SessionMove.run(from: session, to: paths)
-            let files = KeptFiles(paths: paths)
+            let files = ManagedFiles(paths: paths)
             let launch = Launch(
                 files: files, program: try launcher(), environment: LaunchEnvironment.own(), lock: lock)
             let listener = try RunnerSocket.listen(at: paths.runnerSocket)

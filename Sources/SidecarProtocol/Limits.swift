@@ -53,7 +53,7 @@ extension Limits {
 
     // MARK: Runner
 
-    /// One frame on the runner's socket: a wish, or the list of all that is kept.
+    /// One frame on the runner's socket: a spec, or the list of all that is kept.
     package static let runnerFrameBytesMaximum = 4 << 20
     package static let runnerClientsMaximum = 64
     /// Its log; one that is longer at its start is put aside.

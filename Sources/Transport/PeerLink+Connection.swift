@@ -90,7 +90,7 @@ extension PeerLink {
 
     /// Nil once it is their turn.
     private func waitForRelays(_ target: DialTarget) -> TimeAmount? {
-        let (now, due) = (Now.current().monotonic, dialledAt + target.relayPatience)
+        let (now, due) = (Now.current().monotonic, dialledAt + target.relayTimeout)
         return now < due ? .nanoseconds(Int64((due - now).nanoseconds)) : nil
     }
 

@@ -29,10 +29,10 @@ enum SealingCost {
         keys[0].append(ReaderKey(signer, certificate)!)
         let orders: [(key: String, bytes: [UInt8])] = try (0..<workloads).map { number in
             let name = try WorkloadName(namespace: "default", name: "w\(number)")
-            let wish = Wish(
+            let spec = WorkloadSpec(
                 workload: name, configuration: [UInt8](repeating: 32, count: 4_096), source: "", folder: "/")
             let order = PlacementOrder(
-                domain: bundle.id, issuedAt: now, subject: .run(wish, isStopped: false, turn: 0))
+                domain: bundle.id, issuedAt: now, subject: .run(spec, isStopped: false, turn: 0))
             return (order.key, order.signed(by: signer, certificate: certificate))
         }
         for _ in 0..<rounds {

@@ -62,12 +62,12 @@ import Testing
         (capacity.memory, capacity.processors) = (64 << 30, 64_000)
         var world = PlacementWorld(hosts: 1, seed: seed, capacity: capacity)
         for name in ["web", "single", "named", "folder", "store"] {
-            var wish = PlacedWish(workload: try WorkloadName(namespace: "default", name: name), version: 1)
-            if name == "web" { wish.place.reserve.memory = 1 << 30 }
-            if name == "named" { wish.volumes = ["default/data"] }
-            if name == "folder" { world.hosts[0].facts.volumeWriters = [wish.workload] }
-            wish.place.endsFirst = name == "store"
-            world.apply(wish, on: 0)
+            var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: name), version: 1)
+            if name == "web" { spec.place.reserve.memory = 1 << 30 }
+            if name == "named" { spec.volumes = ["default/data"] }
+            if name == "folder" { world.hosts[0].facts.volumeWriters = [spec.workload] }
+            spec.place.endsFirst = name == "store"
+            world.apply(spec, on: 0)
         }
         world.run(for: .seconds(2))
         for _ in 1..<hosts { world.join() }
@@ -109,7 +109,7 @@ import Testing
         for index in 0..<2 { world.hosts[index].facts.details.pressure = HostPressure(.disk, isAcute: true) }
         world.run(for: .seconds(200))
         world.apply(
-            PlacedWish(workload: try WorkloadName(namespace: "default", name: "new"), version: 1), on: 0)
+            PlacedSpec(workload: try WorkloadName(namespace: "default", name: "new"), version: 1), on: 0)
         world.run(for: .seconds(5))
         #expect(world.tally.starts == 7 && world.shortcomings.isEmpty, "\(world.tally)")
     }

@@ -15,10 +15,10 @@ struct HostResetTests {
         world.provingSpan = .seconds(5)
         world.run(for: .seconds(1))
         for number in 0..<workloads {
-            var wish = PlacedWish(
+            var spec = PlacedSpec(
                 workload: try WorkloadName(namespace: "default", name: "w\(number)"), version: 1)
-            wish.place.count = .number(number % 8 == 0 ? 2 : 1)
-            world.apply(wish, on: 0)
+            spec.place.count = .number(number % 8 == 0 ? 2 : 1)
+            world.apply(spec, on: 0)
         }
         world.run(for: .seconds(8))
         return world

@@ -46,14 +46,14 @@ struct InstanceBudgetTests {
     func changes() throws {
         for seed: UInt64 in 1...10 {
             var world = world(3, seed: seed)
-            var wish = PlacedWish(
+            var spec = PlacedSpec(
                 workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
-            wish.place.count = .number(3)
-            wish.place.budget = try budget("100%")
-            world.apply(wish, on: 0)
+            spec.place.count = .number(3)
+            spec.place.budget = try budget("100%")
+            world.apply(spec, on: 0)
             world.run(for: .seconds(3))
-            wish.version = 2
-            world.apply(wish, on: 1)
+            spec.version = 2
+            world.apply(spec, on: 1)
             var fewest = 3
             for _ in 0..<2_000 {
                 world.run(for: .milliseconds(10))
@@ -66,13 +66,13 @@ struct InstanceBudgetTests {
     @Test("on one host alone one at a time is changed all the same")
     func alone() throws {
         var world = world(1, seed: 1)
-        var wish = PlacedWish(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
-        wish.place.count = .number(2)
-        wish.place.budget = try budget("2")
-        world.apply(wish, on: 0)
+        var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
+        spec.place.count = .number(2)
+        spec.place.budget = try budget("2")
+        world.apply(spec, on: 0)
         world.run(for: .seconds(3))
-        wish.version = 2
-        world.apply(wish, on: 0)
+        spec.version = 2
+        world.apply(spec, on: 0)
         var fewest = 2
         for _ in 0..<1_000 {
             world.run(for: .milliseconds(10))
@@ -86,21 +86,21 @@ struct InstanceBudgetTests {
         for seed: UInt64 in 1...10 {
             var world = world(4, seed: seed)
             world.startSpan = .seconds(2)
-            var wishes: [PlacedWish] = []
+            var specs: [PlacedSpec] = []
             for number in 0..<3 {
-                var wish = PlacedWish(
+                var spec = PlacedSpec(
                     workload: try WorkloadName(namespace: "default", name: "db-\(number)"), version: 1)
-                (wish.place.isExclusive, wish.place.home) = (true, "h\(number)")
-                wish.place.budget = try budget("missing=1", "group=db")
-                wishes.append(wish)
-                world.apply(wish, on: 0)
+                (spec.place.isExclusive, spec.place.home) = (true, "h\(number)")
+                spec.place.budget = try budget("missing=1", "group=db")
+                specs.append(spec)
+                world.apply(spec, on: 0)
             }
             world.run(for: .seconds(8))
             #expect(ready(world) == 3)
-            for wish in wishes {
-                var wish = wish
-                wish.place.home = "h3"
-                world.apply(wish, on: 0)
+            for spec in specs {
+                var spec = spec
+                spec.place.home = "h3"
+                world.apply(spec, on: 0)
             }
             var fewest = 3
             var said: Set<BudgetWait> = []
@@ -108,7 +108,7 @@ struct InstanceBudgetTests {
                 world.run(for: .milliseconds(10))
                 fewest = min(fewest, ready(world))
                 said.formUnion(
-                    world.hosts[0].placer.answers(to: wishes[2].workload).flatMap(\.waits))
+                    world.hosts[0].placer.answers(to: specs[2].workload).flatMap(\.waits))
             }
             #expect(fewest == 2 && world.tally.doubled.isEmpty, "seed \(seed): \(fewest)")
             #expect(world.hosts[3].programs.count == 3, "seed \(seed): \(world.shortcomings)")
@@ -119,16 +119,16 @@ struct InstanceBudgetTests {
     @Test("what may never be missing isn't moved where it must not run twice, and says so")
     func never() throws {
         var world = world(2, seed: 1)
-        var wish = PlacedWish(workload: try WorkloadName(namespace: "default", name: "db"), version: 1)
-        (wish.place.isExclusive, wish.place.home) = (true, "h0")
-        wish.place.budget = try budget("1")
-        world.apply(wish, on: 0)
+        var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "db"), version: 1)
+        (spec.place.isExclusive, spec.place.home) = (true, "h0")
+        spec.place.budget = try budget("1")
+        world.apply(spec, on: 0)
         world.run(for: .seconds(3))
-        wish.place.home = "h1"
-        world.apply(wish, on: 0)
+        spec.place.home = "h1"
+        world.apply(spec, on: 0)
         world.run(for: .seconds(20))
         #expect(world.hosts[0].programs.count == 1 && world.tally.ends == 0)
-        let says = world.hosts[1].placer.answers(to: wish.workload).flatMap(\.waits)
+        let says = world.hosts[1].placer.answers(to: spec.workload).flatMap(\.waits)
         #expect(says.contains { $0.isForGood }, "\(says)")
     }
 }

@@ -95,21 +95,21 @@ struct JournalTests {
 
     @Test("an order's entry names the change and its author, and no value")
     func orders() throws {
-        var wish = Wish(
+        var spec = WorkloadSpec(
             workload: try WorkloadName(namespace: "a", name: "web"), configuration: [], source: "/f",
             folder: "/")
-        wish.compiled = WorkloadConfiguration(workload: wish.workload).encoded()
+        spec.compiled = WorkloadConfiguration(workload: spec.workload).encoded()
         let first = PlacementOrder(
-            domain: nil, issuedAt: Self.begin, subject: .run(wish, isStopped: false, turn: 0))
+            domain: nil, issuedAt: Self.begin, subject: .run(spec, isStopped: false, turn: 0))
         func text(_ subject: PlacementOrder.Subject) -> String? {
             let order = PlacementOrder(domain: nil, issuedAt: Self.begin, subject: subject)
             return HistoryEntry(order, after: first, by: "ann", with: "mesh apply", at: Self.begin)?.text
         }
         #expect(text(first.subject) == nil)
-        #expect(text(.run(wish, isStopped: true, turn: 0)) == "stopped by ann (mesh apply)")
-        (wish.environment, wish.place.count) = (["KEY=hunter2"], .number(3))
+        #expect(text(.run(spec, isStopped: true, turn: 0)) == "stopped by ann (mesh apply)")
+        (spec.environment, spec.place.count) = (["KEY=hunter2"], .number(3))
         #expect(
-            text(.run(wish, isStopped: false, turn: 0))
+            text(.run(spec, isStopped: false, turn: 0))
                 == "changed by ann (mesh apply): instances 1 → 3, its variables")
     }
 }

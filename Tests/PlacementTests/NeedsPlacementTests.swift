@@ -9,14 +9,14 @@ import Testing
 @Suite("Needs among hosts")
 struct NeedsPlacementTests {
     /// Two pages that need a database, which only `h1` may have.
-    private func begin(seed: UInt64) throws -> (PlacementWorld, PlacedWish, PlacedWish) {
+    private func begin(seed: UInt64) throws -> (PlacementWorld, PlacedSpec, PlacedSpec) {
         var capacity = PlaceSettings.Reserve()
         (capacity.memory, capacity.processors) = (64 << 30, 64_000)
         var world = PlacementWorld(hosts: 3, seed: seed, capacity: capacity)
         world.run(for: .seconds(1))
-        var database = PlacedWish(workload: try WorkloadName(namespace: "default", name: "db"), version: 1)
+        var database = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "db"), version: 1)
         (database.place.isExclusive, database.place.home) = (true, "h1")
-        var page = PlacedWish(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
+        var page = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
         page.place.count = .number(2)
         page.needs = [Need(workload: database.workload, condition: .started)]
         return (world, database, page)

@@ -69,17 +69,17 @@ private struct SealedDomain {
     /// With "hunter2" wherever a secret can stand.
     func order() throws -> [UInt8] {
         let secret = "hunter2"
-        var wish = Wish(
+        var spec = WorkloadSpec(
             workload: Self.name, configuration: Array(secret.utf8), source: "db.yaml", folder: secret)
-        (wish.environment, wish.surroundings, wish.labels) = ([secret], [secret], [secret])
-        (wish.compiled, wish.programs, wish.paths) = (Array(secret.utf8), [secret], [secret])
-        wish.files = [CarriedFile(name: "key", mode: 0o400, user: 0, group: 0, content: Array(secret.utf8))]
+        (spec.environment, spec.surroundings, spec.labels) = ([secret], [secret], [secret])
+        (spec.compiled, spec.programs, spec.paths) = (Array(secret.utf8), [secret], [secret])
+        spec.files = [CarriedFile(name: "key", mode: 0o400, user: 0, group: 0, content: Array(secret.utf8))]
         var (site, backup) = (try Site(parsing: "db.example.com"), BackupSettings())
         site.contents["key"] = secret
         (backup.repository, backup.password, backup.before) = ("host:g", secret, secret)
-        (wish.place.sites, wish.place.data.backup, wish.place.count) = ([site], backup, .number(3))
+        (spec.place.sites, spec.place.data.backup, spec.place.count) = ([site], backup, .number(3))
         return PlacementOrder(
-            domain: bundle.id, issuedAt: JournalTests.begin, subject: .run(wish, isStopped: false, turn: 2)
+            domain: bundle.id, issuedAt: JournalTests.begin, subject: .run(spec, isStopped: false, turn: 2)
         ).signed(by: Self.pair(2), certificate: try operatorCertificate())
     }
 
@@ -119,8 +119,8 @@ extension [UInt8] {
         #expect(order.hasSecret && !value.hasSecret)
         #expect(read == ["a": order, "b": order, "g": value, "x": value])
         let (whole, outline) = (try domain.trust.read(order), try domain.trust.read(value))
-        #expect(outline.version == whole.version && outline.wish?.isOutline == true)
-        #expect(outline.wish?.place.count == .number(3) && outline.wish?.place.data.backup?.host == "g")
+        #expect(outline.version == whole.version && outline.spec?.isOutline == true)
+        #expect(outline.spec?.place.count == .number(3) && outline.spec?.place.data.backup?.host == "g")
         #expect(domain.repairers(order).isEmpty)
     }
 
@@ -148,7 +148,7 @@ extension [UInt8] {
         #expect(domain.repairers(order, after: .milliseconds(300)) == ["b"])
         let (value, read) = try domain.write(order, on: "b")
         #expect(read == ["b": order, "c": order, "g": value])
-        #expect(try domain.trust.read(value).wish?.isOutline == true)
+        #expect(try domain.trust.read(value).spec?.isOutline == true)
         #expect(domain.repairers(order, after: .seconds(5)).isEmpty)
     }
 
@@ -168,7 +168,9 @@ extension [UInt8] {
                 [try SealedDomain.pattern(names), .meshOwn], readsSealed
             )
             var domain = try SealedDomain()
-            let statuses = ["o", "made-up"].map { (sheet: HostSheet(host: $0, begun: 1), isAlive: isAlive) }
+            let statuses = ["o", "made-up"].map {
+                (hostStatus: HostStatus(host: $0, begun: 1), isAlive: isAlive)
+            }
             domain.hosts["a"]?.earlier = EarlierHosts(statuses, known: ["o": known], own: "a")
             return try domain.write(try domain.order(), on: "a").value.hasSecret
         }
@@ -181,8 +183,8 @@ extension [UInt8] {
     @Test("a program's last words in a host's status open for the readers of its order alone")
     func statuses() throws {
         let domain = try SealedDomain()
-        var status = HostSheet(host: "b", begun: 1)
-        status.refusals[SealedDomain.name] = HostSheet.Refusal(version: 1, reason: "hunter2", kind: .failing)
+        var status = HostStatus(host: "b", begun: 1)
+        status.refusals[SealedDomain.name] = HostStatus.Refusal(version: 1, reason: "hunter2", kind: .failing)
         status.setbacks = [Setback(SealedDomain.name, version: 1, .ended("hunter2"))]
         var record = VolumeRecord(volumes: ["default/data"], epoch: 1)
         record.backups.trouble = "rest:https://ann:hunter2@example.com"
@@ -195,7 +197,7 @@ extension [UInt8] {
 
     @Test("a salt changes the version, and is found again")
     func salt() {
-        let plain = Wish(
+        let plain = WorkloadSpec(
             workload: SealedDomain.name, configuration: Array("mesh: 1\n".utf8), source: "", folder: "/")
         var salted = plain
         salted.addSalt([UInt8](repeating: 7, count: 16))
@@ -208,7 +210,7 @@ extension [UInt8] {
     @Test("no damage to a sealed order, a sealed status or a reader's record ends its reader")
     func mutations() throws {
         var domain = try SealedDomain()
-        var status = HostSheet(host: "b", begun: 1)
+        var status = HostStatus(host: "b", begun: 1)
         status.setbacks = [Setback(SealedDomain.name, version: 1, .ended("why"))]
         let (keys, trust, record) = (try domain.keys("b", "default/*"), domain.trust, domain.records[0])
         let seeds: [[UInt8]] = [

@@ -16,12 +16,12 @@ struct PlacementReportTests {
         return world
     }
 
-    private func wish(_ name: String, version: UInt64 = 1, home: String = "") throws -> PlacedWish {
-        var wish = PlacedWish(
+    private func spec(_ name: String, version: UInt64 = 1, home: String = "") throws -> PlacedSpec {
+        var spec = PlacedSpec(
             workload: try WorkloadName(namespace: "default", name: name), version: version)
-        wish.place.reserve.memory = 1 << 30
-        wish.place.home = home
-        return wish
+        spec.place.reserve.memory = 1 << 30
+        spec.place.home = home
+        return spec
     }
 
     private func expectOnce(_ world: PlacementWorld, _ comment: Comment) {
@@ -34,7 +34,7 @@ struct PlacementReportTests {
         var world = world(5)
         world.startSpan = .seconds(5)
         for number in 0..<100 {
-            world.apply(try wish("web"), on: number % 5)
+            world.apply(try spec("web"), on: number % 5)
             world.run(for: .milliseconds(20))
         }
         world.run(for: .seconds(12))
@@ -46,7 +46,7 @@ struct PlacementReportTests {
         for number in 0..<30 {
             var world = world(4)
             world.losesAfter = number
-            world.apply(try wish("web"), on: 0)
+            world.apply(try spec("web"), on: 0)
             world.run(for: .seconds(4))
             expectOnce(world, "message \(number): \(world.tally)")
         }
@@ -58,14 +58,14 @@ struct PlacementReportTests {
     func asker() throws {
         for delay: UInt64 in 0..<15 {
             var world = world(4)
-            world.apply(try wish("web"), on: 0)
+            world.apply(try spec("web"), on: 0)
             world.run(for: .milliseconds(delay))
             world.crash(0)
             world.run(for: .seconds(8))
             // Nobody may have heard of it.
-            let isKnown = world.hosts[1...].contains { !$0.wishes.isEmpty }
+            let isKnown = world.hosts[1...].contains { !$0.specs.isEmpty }
             #expect(world.hosts.map(\.programs.count).reduce(0, +) == (isKnown ? 1 : 0), "\(delay) ms")
-            #expect(world.hosts[1...].allSatisfy { $0.placer.sheet.asks.isEmpty }, "\(delay) ms")
+            #expect(world.hosts[1...].allSatisfy { $0.placer.hostStatus.asks.isEmpty }, "\(delay) ms")
         }
     }
 
@@ -74,7 +74,7 @@ struct PlacementReportTests {
         for idler in 0..<3 {
             var world = world(3)
             world.hosts[idler].startsNothing = true
-            for name in ["a", "b", "c"] { world.apply(try wish(name), on: 0) }
+            for name in ["a", "b", "c"] { world.apply(try spec(name), on: 0) }
             world.run(for: .seconds(15))
             #expect(world.shortcomings.isEmpty, "\(world.shortcomings)")
             #expect(world.hosts[idler].programs.isEmpty)
@@ -84,7 +84,7 @@ struct PlacementReportTests {
     @Test("a host whose clock was set back is believed")
     func clock() throws {
         var world = world(3)
-        for name in ["a", "b", "c"] { world.apply(try wish(name), on: 0) }
+        for name in ["a", "b", "c"] { world.apply(try spec(name), on: 0) }
         world.run(for: .seconds(1))
         for index in 0..<3 {
             world.crash(index)
@@ -104,12 +104,12 @@ struct PlacementReportTests {
     func update() throws {
         for endsFirst in [false, true] {
             var world = world(3)
-            var wish = try wish("web")
-            wish.place.endsFirst = endsFirst
-            world.apply(wish, on: 0)
+            var spec = try spec("web")
+            spec.place.endsFirst = endsFirst
+            world.apply(spec, on: 0)
             world.run(for: .seconds(1))
-            wish.version = 2
-            world.apply(wish, on: 1)
+            spec.version = 2
+            world.apply(spec, on: 1)
             var fewest = 1
             for _ in 0..<400 {
                 world.run(for: .milliseconds(10))
@@ -123,15 +123,15 @@ struct PlacementReportTests {
     @Test("a change that fails wherever it is tried leaves the old instance alone")
     func failedUpdate() throws {
         var world = world(3)
-        world.apply(try wish("web"), on: 0)
+        world.apply(try spec("web"), on: 0)
         world.run(for: .seconds(1))
         let home = try #require(world.hosts.firstIndex { !$0.programs.isEmpty })
         for other in 0..<3 where other != home { world.hosts[other].isSick = true }
-        world.apply(try wish("web", version: 2), on: 0)
+        world.apply(try spec("web", version: 2), on: 0)
         world.run(for: .seconds(20))
         #expect(world.hosts[home].programs.values.map(\.launch.version) == [1])
         #expect(world.hosts[home].programs.values.allSatisfy { $0.launch.standing == .ready })
-        world.apply(try wish("web"), on: 0)
+        world.apply(try spec("web"), on: 0)
         world.run(for: .seconds(5))
         #expect(world.shortcomings.isEmpty, "\(world.shortcomings)")
     }
@@ -142,7 +142,7 @@ struct PlacementReportTests {
     func exclusive() throws {
         for seed: UInt64 in 1...10 {
             var world = world(4, seed: seed)
-            world.apply(try wish("db", home: "h1"), on: 0)
+            world.apply(try spec("db", home: "h1"), on: 0)
             world.run(for: .seconds(1))
             #expect(world.hosts[1].programs.count == 1)
             world.cut([0, 1, 0, 0])
@@ -163,9 +163,9 @@ struct PlacementReportTests {
     @Test("moved by an operator, it ends before it begins elsewhere")
     func move() throws {
         var world = world(3)
-        world.apply(try wish("db", home: "h1"), on: 0)
+        world.apply(try spec("db", home: "h1"), on: 0)
         world.run(for: .seconds(1))
-        world.apply(try wish("db", home: "h2"), on: 0)
+        world.apply(try spec("db", home: "h2"), on: 0)
         world.run(for: .seconds(3))
         #expect(world.shortcomings.isEmpty && world.hosts[2].programs.count == 1, "\(world.shortcomings)")
         #expect(world.tally.starts == 2 && world.tally.ends == 1 && world.tally.doubled.isEmpty)

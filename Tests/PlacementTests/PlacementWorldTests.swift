@@ -21,12 +21,12 @@ struct PlacementWorldTests {
         return world
     }
 
-    private func wish(_ name: String, instances: UInt64 = 1, version: UInt64 = 1) throws -> PlacedWish {
-        var wish = PlacedWish(
+    private func spec(_ name: String, instances: UInt64 = 1, version: UInt64 = 1) throws -> PlacedSpec {
+        var spec = PlacedSpec(
             workload: try WorkloadName(namespace: "default", name: name), version: version)
-        wish.place.count = .number(instances)
-        wish.place.reserve = capacity(gibibytes: 1, processors: 1)
-        return wish
+        spec.place.count = .number(instances)
+        spec.place.reserve = capacity(gibibytes: 1, processors: 1)
+        return spec
     }
 
     @Test("many placements in a second: no host over its reservation, the fullest at most 1.3 times the mean")
@@ -42,7 +42,7 @@ struct PlacementWorldTests {
     @Test("50 instances at once are 50 starts and no end, evenly spread")
     func instances() throws {
         var world = world(5)
-        world.apply(try wish("web", instances: 50), on: 0)
+        world.apply(try spec("web", instances: 50), on: 0)
         world.run(for: .seconds(5))
         #expect(world.shortcomings.isEmpty, "\(world.shortcomings.prefix(5))")
         #expect(world.tally.starts == 50 && world.tally.ends == 0)
@@ -54,7 +54,7 @@ struct PlacementWorldTests {
         var world = world(150)
         world.run(for: .seconds(3))
         #expect(world.hosts.allSatisfy { $0.placer.heartbeatSpan == .milliseconds(1_490) })
-        world.apply(try wish("web"), on: 0)
+        world.apply(try spec("web"), on: 0)
         world.run(for: .seconds(5))
         let index = try #require(world.hosts.firstIndex { !$0.programs.isEmpty })
         #expect(world.tally.starts == 1)
@@ -66,7 +66,7 @@ struct PlacementWorldTests {
     @Test("a host dies, and what it ran starts elsewhere within 3.5 s")
     func death() throws {
         var world = world(3)
-        world.apply(try wish("web"), on: 0)
+        world.apply(try spec("web"), on: 0)
         world.run(for: .seconds(1))
         let index = try #require(world.hosts.firstIndex { !$0.programs.isEmpty })
         world.crash(index)
@@ -78,7 +78,7 @@ struct PlacementWorldTests {
     func joins() throws {
         for seed: UInt64 in 1...20 {
             var world = world(1, seed: seed)
-            for name in ["a", "b"] { world.apply(try wish(name, instances: 2), on: 0) }
+            for name in ["a", "b"] { world.apply(try spec(name, instances: 2), on: 0) }
             for _ in 0..<2 {
                 world.run(for: .milliseconds(seed * 100))
                 world.join()
@@ -95,7 +95,7 @@ struct PlacementWorldTests {
     func cut() throws {
         for seed: UInt64 in 1...20 {
             var world = world(4, seed: seed)
-            for name in ["a", "b", "c"] { world.apply(try wish(name, instances: 2), on: 0) }
+            for name in ["a", "b", "c"] { world.apply(try spec(name, instances: 2), on: 0) }
             world.run(for: .seconds(2))
             let before = world.hosts.map { Set($0.programs.keys) }
             world.cut([0, 0, 1, 1])
@@ -112,8 +112,8 @@ struct PlacementWorldTests {
     func applies() throws {
         var world = world(4)
         world.cut([0, 0, 1, 1])
-        world.apply(try wish("web", instances: 2, version: 1), on: 0)
-        world.apply(try wish("web", instances: 3, version: 2), on: 3)
+        world.apply(try spec("web", instances: 2, version: 1), on: 0)
+        world.apply(try spec("web", instances: 3, version: 2), on: 3)
         world.run(for: .seconds(10))
         world.heal()
         world.run(for: .seconds(15))
@@ -125,7 +125,7 @@ struct PlacementWorldTests {
         for sick in 0..<3 {
             var world = world(3)
             world.hosts[sick].isSick = true
-            for name in ["a", "b", "c", "d"] { world.apply(try wish(name), on: 0) }
+            for name in ["a", "b", "c", "d"] { world.apply(try spec(name), on: 0) }
             world.run(for: .seconds(5))
             #expect(world.shortcomings.isEmpty, "\(world.shortcomings)")
             #expect(world.hosts[sick].programs.isEmpty)
@@ -135,7 +135,7 @@ struct PlacementWorldTests {
     @Test("a drained host hands over only what is ready elsewhere, and a cordoned one takes nothing")
     func drain() throws {
         var world = world(3)
-        world.apply(try wish("web", instances: 3), on: 0)
+        world.apply(try spec("web", instances: 3), on: 0)
         world.run(for: .seconds(1))
         world.hosts[1].facts.duty = .cordoned
         world.hosts[2].facts.duty = .drained
@@ -150,9 +150,9 @@ struct PlacementWorldTests {
     @Test("instances change one after the other, each once the one before is ready")
     func update() throws {
         var world = world(3)
-        world.apply(try wish("web", instances: 3), on: 0)
+        world.apply(try spec("web", instances: 3), on: 0)
         world.run(for: .seconds(2))
-        world.apply(try wish("web", instances: 3, version: 2), on: 1)
+        world.apply(try spec("web", instances: 3, version: 2), on: 1)
         var fewest = 3
         for _ in 0..<400 {
             world.run(for: .milliseconds(10))

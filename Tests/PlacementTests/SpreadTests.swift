@@ -13,10 +13,10 @@ import Testing
         return PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
     }
 
-    private func wish(_ name: String, _ count: UInt64) throws -> PlacedWish {
-        var wish = PlacedWish(workload: try WorkloadName(namespace: "default", name: name), version: 1)
-        wish.place.count = .number(count)
-        return wish
+    private func spec(_ name: String, _ count: UInt64) throws -> PlacedSpec {
+        var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: name), version: 1)
+        spec.place.count = .number(count)
+        return spec
     }
 
     private func counts(_ name: String, _ world: PlacementWorld) -> [Int] {
@@ -29,10 +29,10 @@ import Testing
     func joins() throws {
         for seed: UInt64 in 1...5 {
             var world = world(1, seed: seed)
-            var state = try wish("store", 3)
+            var state = try spec("store", 3)
             state.place.endsFirst = true
-            for wish in [try wish("web", 6), try wish("api", 2), try wish("single", 1), state] {
-                world.apply(wish, on: 0)
+            for spec in [try spec("web", 6), try spec("api", 2), try spec("single", 1), state] {
+                world.apply(spec, on: 0)
             }
             world.run(for: .seconds(2))
             for _ in 0..<2 { world.join() }
@@ -55,7 +55,7 @@ import Testing
     func unsteady() throws {
         var world = world(2, seed: 1)
         world.run(for: .seconds(1))
-        world.apply(try wish("web", 2), on: 0)
+        world.apply(try spec("web", 2), on: 0)
         world.run(for: .seconds(2))
         for _ in 0..<20 {
             world.cut([0, 1])
@@ -81,7 +81,7 @@ import Testing
     func falseAlarms() throws {
         var world = world(2, seed: 1)
         world.run(for: .seconds(1))
-        world.apply(try wish("web", 2), on: 0)
+        world.apply(try spec("web", 2), on: 0)
         for _ in 0..<20 {
             world.run(for: .seconds(5))
             world.cut([0, 1])
@@ -102,7 +102,7 @@ import Testing
     @Test("an instance serves on until its host has the image of the new version")
     func images() throws {
         var world = world(1, seed: 1)
-        var web = try wish("web", 1)
+        var web = try spec("web", 1)
         world.apply(web, on: 0)
         world.run(for: .seconds(1))
         (web.version, world.hosts[0].facts.unprepared) = (2, [web.workload])

@@ -19,11 +19,11 @@ struct VersionTrialTests {
         return world
     }
 
-    private func wish(_ count: PlaceSettings.Count = .number(1)) throws -> PlacedWish {
-        var wish = PlacedWish(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
-        wish.place.count = count
-        wish.place.reserve.memory = 1 << 30
-        return wish
+    private func spec(_ count: PlaceSettings.Count = .number(1)) throws -> PlacedSpec {
+        var spec = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "web"), version: 1)
+        spec.place.count = count
+        spec.place.reserve.memory = 1 << 30
+        return spec
     }
 
     /// The fewest that served at once by the first version or the third, over some time.
@@ -47,16 +47,16 @@ struct VersionTrialTests {
         for (hosts, count) in [(3, 2), (2, 2), (1, 2), (3, 5), (5, 3)] {
             var world = world(hosts, seed: UInt64(hosts * 10 + count))
             world.brokenVersions[2] = life
-            var wish = try wish(.number(UInt64(count)))
-            world.apply(wish, on: 0)
+            var spec = try spec(.number(UInt64(count)))
+            world.apply(spec, on: 0)
             world.run(for: .seconds(8))
-            wish.version = 2
-            world.apply(wish, on: hosts - 1)
+            spec.version = 2
+            world.apply(spec, on: hosts - 1)
             // Longer than a host that has failed is passed over.
             let broken = fewest(&world, seconds: 320)
             #expect(broken == count - 1, "\(count) on \(hosts)")
-            wish.version = 3
-            world.apply(wish, on: 0)
+            spec.version = 3
+            world.apply(spec, on: 0)
             let mended = fewest(&world, seconds: 40)
             #expect(mended == count - 1, "\(count) on \(hosts)")
             #expect(world.shortcomings.isEmpty, "\(count) on \(hosts): \(world.shortcomings)")
@@ -67,11 +67,11 @@ struct VersionTrialTests {
     func single(_ life: MonotonicTime.Span) throws {
         var world = world(3)
         world.brokenVersions[2] = life
-        var wish = try wish()
-        world.apply(wish, on: 0)
+        var spec = try spec()
+        world.apply(spec, on: 0)
         world.run(for: .seconds(2))
-        wish.version = 2
-        world.apply(wish, on: 1)
+        spec.version = 2
+        world.apply(spec, on: 1)
         let beside = fewest(&world, seconds: 30)
         #expect(beside == 1)
         // Those where it has failed are gone: nobody is left to try it first, and it is tried no more.
@@ -81,9 +81,9 @@ struct VersionTrialTests {
         }
         let alone = fewest(&world, seconds: 30)
         #expect(alone == 1)
-        wish.version = 3
+        spec.version = 3
         let living = world.hosts.firstIndex(where: \.isAlive)
-        world.apply(wish, on: try #require(living))
+        world.apply(spec, on: try #require(living))
         world.run(for: .seconds(10))
         #expect(serving(world) == 1 && world.shortcomings.isEmpty, "\(world.shortcomings)")
     }
@@ -92,15 +92,15 @@ struct VersionTrialTests {
     func eachHost(_ life: MonotonicTime.Span) throws {
         var world = world(4)
         world.brokenVersions[2] = life
-        var wish = try wish(.eachHost)
-        world.apply(wish, on: 0)
+        var spec = try spec(.eachHost)
+        world.apply(spec, on: 0)
         world.run(for: .seconds(8))
-        wish.version = 2
-        world.apply(wish, on: 2)
+        spec.version = 2
+        world.apply(spec, on: 2)
         let broken = fewest(&world, seconds: 60)
         #expect(broken == 3)
-        wish.version = 3
-        world.apply(wish, on: 1)
+        spec.version = 3
+        world.apply(spec, on: 1)
         let mended = fewest(&world, seconds: 40)
         #expect(mended == 3)
         #expect(world.hosts.flatMap(\.programs.values).allSatisfy { $0.launch.version == 3 })
@@ -110,12 +110,12 @@ struct VersionTrialTests {
     func ill() throws {
         var world = world(3)
         world.brokenVersions[2] = .milliseconds(0)
-        var wish = try wish(.number(6))
-        wish.version = 2
-        world.apply(wish, on: 0)
+        var spec = try spec(.number(6))
+        spec.version = 2
+        world.apply(spec, on: 0)
         world.run(for: .seconds(10))
-        wish.version = 3
-        world.apply(wish, on: 0)
+        spec.version = 3
+        world.apply(spec, on: 0)
         world.run(for: .seconds(3))
         #expect(serving(world) == 6 && world.shortcomings.isEmpty, "\(world.shortcomings)")
     }
@@ -123,15 +123,15 @@ struct VersionTrialTests {
     @Test("an instance that no living host can have isn't waited for")
     func absent() throws {
         var world = world(3, gibibytes: 1)
-        var wish = try wish(.number(3))
-        world.apply(wish, on: 0)
+        var spec = try spec(.number(3))
+        world.apply(spec, on: 0)
         world.run(for: .seconds(8))
-        let first = Slot(wish.workload, 0)
+        let first = Slot(spec.workload, 0)
         let index = try #require(world.hosts.firstIndex { $0.programs[first] != nil })
         world.crash(index)
         world.run(for: .seconds(5))
-        wish.version = 3
-        world.apply(wish, on: (index + 1) % 3)
+        spec.version = 3
+        world.apply(spec, on: (index + 1) % 3)
         let changed = fewest(&world, seconds: 20)
         #expect(changed == 1)
         let living = world.hosts.filter(\.isAlive).flatMap(\.programs.values)
@@ -142,12 +142,12 @@ struct VersionTrialTests {
     func sick() throws {
         for sick in 0..<3 {
             var world = world(3)
-            var wish = try wish(.number(3))
-            world.apply(wish, on: 0)
+            var spec = try spec(.number(3))
+            world.apply(spec, on: 0)
             world.run(for: .seconds(8))
             world.hosts[sick].isSick = true
-            wish.version = 3
-            world.apply(wish, on: 0)
+            spec.version = 3
+            world.apply(spec, on: 0)
             let changed = fewest(&world, seconds: 40)
             #expect(changed == 2)
             #expect(world.shortcomings.isEmpty, "\(world.shortcomings)")

@@ -7,7 +7,8 @@ import Testing
 
 @Suite("Changes on one host") struct ChangeTests {
     /// Three instances that have proved their version.
-    private func running(_ change: (inout Wish) -> Void = { _ in }) throws -> (LoneHost, Wish) {
+    private func running(_ change: (inout WorkloadSpec) -> Void = { _ in }) throws -> (LoneHost, WorkloadSpec)
+    {
         var (host, web) = (LoneHost(), try LoneHost.spec("web", instances: 3))
         change(&web)
         host.apply(web)
@@ -39,7 +40,7 @@ import Testing
         host.apply(web)
         for round in 0..<5 as Range<UInt64> {
             // Longer than a program that has started well, and shorter than one that has shown that it works.
-            host.run(for: Wish.Restart.pause(after: max(1, round)) + .seconds(4))
+            host.run(for: WorkloadSpec.Restart.pause(after: max(1, round)) + .seconds(4))
             host.end(first, .exited(code: 3, said: "no config"))
             #expect(host.running(web) == [1, 1])
             guard case .failed(let instance) = host.progress(web).state else { throw Failure() }
@@ -49,13 +50,13 @@ import Testing
         host.end(second, .killed(signal: 9))
         host.run(for: .milliseconds(200))
         #expect(
-            host.keeper.kept[second]?.isRunning == true && host.keeper.kept[second]?.wish.configuration == [1]
+            host.keeper.kept[second]?.isRunning == true && host.keeper.kept[second]?.spec.configuration == [1]
         )
         // Another version is tried at once.
         web.configuration = [3]
         host.apply(web)
         #expect(
-            host.keeper.kept[first]?.isRunning == true && host.keeper.kept[first]?.wish.configuration == [3])
+            host.keeper.kept[first]?.isRunning == true && host.keeper.kept[first]?.spec.configuration == [3])
     }
 
     private struct Failure: Error {}
@@ -92,7 +93,7 @@ import Testing
         var (host, web) = try running()
         let before = host.keeper.instances(of: web.workload)
         for entry in before {
-            let placement = Keeper.Placement(.host, epoch: 1, version: web.version(turn: 0))
+            let placement = InstanceManager.Placement(.host, epoch: 1, version: web.version(turn: 0))
             _ = host.keeper.update(entry.slot, to: web, by: placement, at: host.now)
         }
         web.source = "/another.yaml"

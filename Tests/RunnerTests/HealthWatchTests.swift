@@ -5,7 +5,7 @@ import Testing
 @testable import Runner
 
 @Suite struct HealthWatchTests {
-    static let begin = KeeperTests.begin
+    static let begin = InstanceManagerTests.begin
 
     private static func check(restarts: Bool = true) -> HealthCheck {
         var check = HealthCheck(test: .probe(ServiceProbe(port: 80, path: "/")))
@@ -53,29 +53,30 @@ import Testing
         "an unhealthy program is ended and started after a pause, unless its check says otherwise",
         arguments: [true, false])
     func restarts(_ restarts: Bool) throws {
-        var wish = KeeperTests.wish()
-        wish.health = Self.check(restarts: restarts)
-        var keeper = Keeper()
-        _ = keeper.keep(wish, by: KeeperTests.placement, at: Self.begin)
+        var spec = InstanceManagerTests.spec()
+        spec.health = Self.check(restarts: restarts)
+        var keeper = InstanceManager()
+        _ = keeper.keep(spec, by: InstanceManagerTests.placement, at: Self.begin)
         _ = keeper.orders(at: Self.begin)
-        keeper.started(KeeperTests.web, process: 10, at: Self.begin)
+        keeper.started(InstanceManagerTests.web, process: 10, at: Self.begin)
         var now = Self.begin
-        var orders: [Keeper.Order] = []
+        var orders: [InstanceManager.Order] = []
         // Each check takes too long.
-        for _ in 0..<100 where keeper.kept[KeeperTests.web]?.health?.health.state == .starting {
+        for _ in 0..<100 where keeper.kept[InstanceManagerTests.web]?.health?.health.state == .starting {
             now = try #require(keeper.next)
             orders = keeper.orders(at: now)
         }
-        let end: [Keeper.Order] = restarts ? [.signal(KeeperTests.web, process: 10, isLast: false)] : []
-        #expect(orders == [.abandonCheck(KeeperTests.web)] + end)
+        let end: [InstanceManager.Order] =
+            restarts ? [.signal(InstanceManagerTests.web, process: 10, isLast: false)] : []
+        #expect(orders == [.abandonCheck(InstanceManagerTests.web)] + end)
         // What an earlier process's check says is nobody's.
-        #expect(keeper.checked(KeeperTests.web, process: 9, .well, at: now) == [])
+        #expect(keeper.checked(InstanceManagerTests.web, process: 9, .well, at: now) == [])
         guard restarts else {
-            #expect(keeper.kept[KeeperTests.web]?.report(at: now).state == .running)
+            #expect(keeper.kept[InstanceManagerTests.web]?.report(at: now).state == .running)
             return
         }
-        _ = keeper.ended(KeeperTests.web, .killed(signal: 15), at: now)
-        let report = try #require(keeper.kept[KeeperTests.web]?.report(at: now))
+        _ = keeper.ended(InstanceManagerTests.web, .killed(signal: 15), at: now)
+        let report = try #require(keeper.kept[InstanceManagerTests.web]?.report(at: now))
         #expect(report.state == .waiting && report.health == nil)
         #expect(report.lastEnd == "ended as unhealthy: no answer within 2000 ms")
         #expect(keeper.next == now + .milliseconds(100))
@@ -83,23 +84,27 @@ import Testing
 
     @Test("a changed check is taken over while the program runs")
     func changes() {
-        var keeper = KeeperTests.running()
+        var keeper = InstanceManagerTests.running()
         #expect(keeper.next == nil)
-        var wish = KeeperTests.wish()
-        wish.health = Self.check()
-        #expect(keeper.update(KeeperTests.web, to: wish, by: KeeperTests.placement, at: Self.begin) == [])
+        var spec = InstanceManagerTests.spec()
+        spec.health = Self.check()
+        #expect(
+            keeper.update(
+                InstanceManagerTests.web, to: spec, by: InstanceManagerTests.placement, at: Self.begin) == [])
         #expect(keeper.next == Self.begin + .milliseconds(100))
         #expect(
-            keeper.orders(at: Self.begin + .milliseconds(100)) == [.check(KeeperTests.web, process: 10)])
+            keeper.orders(at: Self.begin + .milliseconds(100)) == [
+                .check(InstanceManagerTests.web, process: 10)
+            ])
     }
 
     @Test("a sidecar is told at each check whether callers are to find its program")
     func readiness() throws {
-        var wish = KeeperTests.wish()
-        wish.readiness = .check(Self.check(restarts: false))
-        var keeper = Keeper()
-        let (web, now) = (KeeperTests.web, Self.begin + .milliseconds(100))
-        _ = keeper.keep(wish, by: KeeperTests.placement, at: Self.begin)
+        var spec = InstanceManagerTests.spec()
+        spec.readiness = .check(Self.check(restarts: false))
+        var keeper = InstanceManager()
+        let (web, now) = (InstanceManagerTests.web, Self.begin + .milliseconds(100))
+        _ = keeper.keep(spec, by: InstanceManagerTests.placement, at: Self.begin)
         _ = keeper.orders(at: Self.begin)
         keeper.started(web, process: 10, at: Self.begin)
         #expect(keeper.kept[web]?.report(at: now).isUnready == true)
@@ -110,18 +115,21 @@ import Testing
             ])
         #expect(keeper.kept[web]?.report(at: now).isUnready == false)
         // By its health, where the file says so.
-        wish.health = Self.check(restarts: false)
-        wish.readiness = .healthy
-        #expect(keeper.update(KeeperTests.web, to: wish, by: KeeperTests.placement, at: now) == [])
+        spec.health = Self.check(restarts: false)
+        spec.readiness = .healthy
+        #expect(
+            keeper.update(InstanceManagerTests.web, to: spec, by: InstanceManagerTests.placement, at: now)
+                == [])
         #expect(keeper.orders(at: now + .milliseconds(100)) == [.check(web, process: 10)])
         #expect(
             keeper.checked(web, process: 10, .ill("no"), at: now) == [
                 .tell(web, process: 10, isReady: false)
             ])
-        wish.readiness = nil
+        spec.readiness = nil
         #expect(
-            keeper.update(KeeperTests.web, to: wish, by: KeeperTests.placement, at: now) == [
-                .tell(web, process: 10, isReady: true)
-            ])
+            keeper.update(InstanceManagerTests.web, to: spec, by: InstanceManagerTests.placement, at: now)
+                == [
+                    .tell(web, process: 10, isReady: true)
+                ])
     }
 }

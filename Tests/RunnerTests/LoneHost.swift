@@ -7,29 +7,29 @@ import SidecarProtocol
 @testable import Runner
 
 struct LoneHost {
-    private(set) var now = KeeperTests.begin
-    var keeper = Keeper()
+    private(set) var now = InstanceManagerTests.begin
+    var keeper = InstanceManager()
     private(set) var placer = HostPlacer(host: "a", begun: 1)
-    private var specs: [WorkloadName: Wish] = [:]
+    private var specs: [WorkloadName: WorkloadSpec] = [:]
     private var lastProcess: Int32 = 0
     /// Workloads whose checks fail.
     var ill: Set<String> = []
 
-    static func spec(_ name: String, needs: [String] = [], instances: UInt64 = 1) throws -> Wish {
-        var wish = Wish(
+    static func spec(_ name: String, needs: [String] = [], instances: UInt64 = 1) throws -> WorkloadSpec {
+        var spec = WorkloadSpec(
             workload: try WorkloadName(namespace: "default", name: name), configuration: [1],
             source: "/a.yaml", folder: "/")
-        wish.needs = try needs.map { try ConfigurationGrammar.need($0, namespace: "default") }
-        wish.place.count = .number(instances)
-        return wish
+        spec.needs = try needs.map { try ConfigurationGrammar.need($0, namespace: "default") }
+        spec.place.count = .number(instances)
+        return spec
     }
 
-    mutating func apply(_ wishes: Wish...) {
-        for wish in wishes {
-            specs[wish.workload] = wish
-            var placed = PlacedWish(
-                workload: wish.workload, version: wish.version(turn: 0), place: wish.place)
-            placed.needs = wish.needs
+    mutating func apply(_ applied: WorkloadSpec...) {
+        for spec in applied {
+            specs[spec.workload] = spec
+            var placed = PlacedSpec(
+                workload: spec.workload, version: spec.version(turn: 0), place: spec.place)
+            placed.needs = spec.needs
             placer.take(placed, isNew: true)
         }
         run(for: .milliseconds(0))
@@ -51,19 +51,19 @@ struct LoneHost {
     }
 
     /// The first byte of the config of each instance that runs.
-    func running(_ wish: Wish) -> [UInt8] {
-        keeper.instances(of: wish.workload).filter(\.isRunning).map { $0.wish.configuration[0] }
+    func running(_ spec: WorkloadSpec) -> [UInt8] {
+        keeper.instances(of: spec.workload).filter(\.isRunning).map { $0.spec.configuration[0] }
     }
 
-    func progress(_ wish: Wish) -> Progress { placer.progress(of: wish.workload, in: .host) }
+    func progress(_ spec: WorkloadSpec) -> Progress { placer.progress(of: spec.workload, in: .host) }
 
     private mutating func settle() {
         for order in placer.decide(keeper.launches(in: .host, at: now).all, HostPlacer.Facts(), at: now) {
             switch order {
             case .start(let slot, let epoch, let version):
-                guard let wish = specs[slot.workload] else { continue }
-                let placement = Keeper.Placement(.host, epoch: epoch, version: version)
-                carryOut(keeper.keep(wish, as: slot.number, by: placement, at: now))
+                guard let spec = specs[slot.workload] else { continue }
+                let placement = InstanceManager.Placement(.host, epoch: epoch, version: version)
+                carryOut(keeper.keep(spec, as: slot.number, by: placement, at: now))
             case .end(let slot, _): carryOut(keeper.forget(slot, at: now))
             }
         }
@@ -71,7 +71,7 @@ struct LoneHost {
         carryOut(keeper.orders(at: now))
     }
 
-    private mutating func carryOut(_ orders: [Keeper.Order]) {
+    private mutating func carryOut(_ orders: [InstanceManager.Order]) {
         for order in orders {
             switch order {
             case .start(let slot):

@@ -5,7 +5,7 @@ import Testing
 @testable import Runner
 
 @Suite("Checks of several programs") struct ProgramChecksTests {
-    private static let (web, begin) = (KeeperTests.web, KeeperTests.begin)
+    private static let (web, begin) = (InstanceManagerTests.web, InstanceManagerTests.begin)
 
     private static func check(_ port: UInt16) -> HealthCheck {
         var check = HealthCheck(test: .probe(ServiceProbe(port: port, path: nil)))
@@ -14,15 +14,15 @@ import Testing
     }
 
     /// Runs as process 10: `page` with both checks, and `queue` with one of its readiness.
-    private static func keeper() -> Keeper {
-        var wish = KeeperTests.wish()
-        wish.readiness = .programs
-        wish.checks = [
+    private static func keeper() -> InstanceManager {
+        var spec = InstanceManagerTests.spec()
+        spec.readiness = .programs
+        spec.checks = [
             ProgramChecks(program: "page", health: check(1), readiness: check(2)),
             ProgramChecks(program: "queue", health: nil, readiness: check(3)),
         ]
-        var keeper = Keeper()
-        _ = keeper.keep(wish, by: KeeperTests.placement, at: begin)
+        var keeper = InstanceManager()
+        _ = keeper.keep(spec, by: InstanceManagerTests.placement, at: begin)
         _ = keeper.orders(at: begin)
         keeper.started(web, process: 10, at: begin)
         return keeper
@@ -32,9 +32,13 @@ import Testing
     func readiness() throws {
         var keeper = Self.keeper()
         let now = Self.begin + .milliseconds(100)
-        let questions: [Keeper.Question] = [.healthOf("page"), .readinessOf("page"), .readinessOf("queue")]
+        let questions: [InstanceManager.Question] = [
+            .healthOf("page"), .readinessOf("page"), .readinessOf("queue"),
+        ]
         #expect(keeper.orders(at: now) == questions.map { .check(Self.web, process: 10, of: $0) })
-        func tell(_ isReady: Bool) -> [Keeper.Order] { [.tell(Self.web, process: 10, isReady: isReady)] }
+        func tell(_ isReady: Bool) -> [InstanceManager.Order] {
+            [.tell(Self.web, process: 10, isReady: isReady)]
+        }
         #expect(
             keeper.checked(Self.web, process: 10, of: .readinessOf("page"), .well, at: now) == tell(false))
         #expect(keeper.kept[Self.web]?.isReady == false)
@@ -59,7 +63,7 @@ import Testing
     func health() throws {
         var keeper = Self.keeper()
         var now = Self.begin
-        var ends: [Keeper.Order] = []
+        var ends: [InstanceManager.Order] = []
         for _ in 0..<100 where ends.isEmpty {
             now = try #require(keeper.next)
             for case .check(_, _, let question) in keeper.orders(at: now) {

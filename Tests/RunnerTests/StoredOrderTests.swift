@@ -16,14 +16,14 @@ import Testing
 
     private func give(_ subject: PlacementOrder.Subject, _ placing: Placing, at second: Int64) throws {
         let order = PlacementOrder(domain: nil, issuedAt: WallTime(seconds: second), subject: subject)
-        try placing.accept(order.unsigned(), at: KeeperTests.begin)
+        try placing.accept(order.unsigned(), at: InstanceManagerTests.begin)
     }
 
     @Test("the next runner has each order and the spec before it; a stop needs no room, and isn't a change")
     func reads() throws {
         defer { try? FileManager.default.removeItem(atPath: paths.state) }
-        let (first, name) = (KeeperTests.wish(), KeeperTests.name)
-        let second = KeeperTests.wish(.never)
+        let (first, name) = (InstanceManagerTests.spec(), InstanceManagerTests.name)
+        let second = InstanceManagerTests.spec(.never)
         let placing = Placing(own: paths) { Issue.record("\($0)") }
         try give(.run(first, isStopped: false, turn: 0), placing, at: 1)
         try give(.run(second, isStopped: false, turn: 0), placing, at: 2)
@@ -39,7 +39,7 @@ import Testing
         var complaints: [String] = []
         let next = Placing(own: paths) { complaints.append($0) }
         #expect(next.order(of: name)?.subject == .run(second, isStopped: true, turn: 0))
-        #expect(try next.formerOrders.values.map { try PlacementOrder(unsigned: $0).wish } == [first])
+        #expect(try next.formerOrders.values.map { try PlacementOrder(unsigned: $0).spec } == [first])
         #expect(complaints.count == 1 && complaints[0].contains("torn"))
         try give(.remove(name), next, at: 4)
         #expect(Placing(own: paths) { _ in }.allKeys.isEmpty)
@@ -48,13 +48,13 @@ import Testing
     @Test("a host alone takes a file for several hosts as it is, and heeds the labels that it was given")
     func labels() throws {
         defer { try? FileManager.default.removeItem(atPath: paths.state) }
-        var wish = KeeperTests.wish()
-        wish.place.conditions = try ["disk=ssd", "b"].map { try ConfigurationGrammar.condition($0) }
+        var spec = InstanceManagerTests.spec()
+        spec.place.conditions = try ["disk=ssd", "b"].map { try ConfigurationGrammar.condition($0) }
         let placing = Placing(own: paths) { Issue.record("\($0)") }
-        try give(.run(wish, isStopped: false, turn: 0), placing, at: 1)
-        #expect(placing.works[wish.workload]?.place.conditions == [])
+        try give(.run(spec, isStopped: false, turn: 0), placing, at: 1)
+        #expect(placing.works[spec.workload]?.place.conditions == [])
         try give(.host("a", duty: "open", labels: ["disk": "hdd"]), placing, at: 2)
         #expect(
-            Placing(own: paths) { _ in }.works[wish.workload]?.place.conditions == [wish.place.conditions[0]])
+            Placing(own: paths) { _ in }.works[spec.workload]?.place.conditions == [spec.place.conditions[0]])
     }
 }

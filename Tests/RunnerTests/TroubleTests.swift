@@ -11,11 +11,11 @@ struct TroubleTests {
         "a crash loop is one trouble, which ends once the program has run for longer",
         arguments: [0, 1, 10] as [UInt64])
     func crashLoop(runsFor seconds: UInt64) throws {
-        let wish = try LoneHost.spec("web")
+        let spec = try LoneHost.spec("web")
         var (keeper, troubles, now, slot) = (
-            Keeper(), ServiceTroubles(), KeeperTests.begin, Slot(wish.workload)
+            InstanceManager(), ServiceTroubles(), InstanceManagerTests.begin, Slot(spec.workload)
         )
-        _ = keeper.keep(wish, by: Keeper.Placement(.host, epoch: 1, version: 1), at: now)
+        _ = keeper.keep(spec, by: InstanceManager.Placement(.host, epoch: 1, version: 1), at: now)
         func pass(_ seconds: UInt64) {
             troubles.review(keeper, at: now)
             now = now + .seconds(seconds)

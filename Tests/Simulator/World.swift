@@ -260,7 +260,7 @@ extension World {
             let result = Result { () throws(PolicyError) in try ReadPolicy(canonical: bytes) }
             after(delay()) { $0.hand(.policyRead(result, as: head), to: index) }
         case .persistPolicy, .tellNode, .persistAddresses, .stopped, .allowEgress, .revokeEgress, .lookUp,
-            .allowEgressRange, .revokeEgressRange, .openDoor, .findPorts, .askForCall, .callBack:
+            .allowEgressRange, .revokeEgressRange, .openPortProxy, .findPorts, .askForCall, .callBack:
             break
         }
     }
@@ -326,7 +326,7 @@ extension World {
         sidecars[callee].links[accepted] = LinkEnd(
             sidecar: index, link: link, hash: hash, isInitiator: false, relay: way)
         for (from, id) in [(index, link), (callee, accepted)] {
-            after(way == nil ? delay() : target.relayPatience + delay()) { world in
+            after(way == nil ? delay() : target.relayTimeout + delay()) { world in
                 guard let end = world.sidecars[from].links[id] else { return }
                 world.sidecars[from].links[id]?.isEstablished = true
                 world.hand(

@@ -108,7 +108,7 @@ extension ComposeService {
         }
     }
 
-    mutating func readPatience(_ value: ComposeValue) throws(FileNote) {
+    mutating func readTimeout(_ value: ComposeValue) throws(FileNote) {
         workload.patience = try span(value, "stop_grace_period")
     }
 

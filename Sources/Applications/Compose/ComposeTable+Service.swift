@@ -187,7 +187,7 @@ extension ComposeKey {
             "stop_signal", read: { (service, value) throws(FileNote) in try service.readStopSignal(value) }),
         ComposeKey(
             "stop_grace_period",
-            read: { (service, value) throws(FileNote) in try service.readPatience(value) }),
+            read: { (service, value) throws(FileNote) in try service.readTimeout(value) }),
         ComposeKey(
             "logging", .asWritten, "`mesh logs` has a service's output",
             .keys([ComposeKey("driver"), ComposeKey("options")]),

@@ -28,7 +28,7 @@ extension ManifestField {
                     ])),
             ManifestField("restartPolicy") { (pod, value) throws(FileNote) in try pod.readRestart(value) },
             ManifestField("terminationGracePeriodSeconds") { (pod, value) throws(FileNote) in
-                try pod.readPatience(value)
+                try pod.readTimeout(value)
             },
             ManifestField("enableServiceLinks"),
             ManifestField(

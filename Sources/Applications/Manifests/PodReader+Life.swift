@@ -120,7 +120,7 @@ extension PodReader {
 
     // MARK: Life
 
-    mutating func readPatience(_ value: ComposeValue) throws(FileNote) {
+    mutating func readTimeout(_ value: ComposeValue) throws(FileNote) {
         workload.patience = .seconds(UInt64(min(try value.integer("terminationGracePeriodSeconds"), 86_400)))
     }
 
@@ -222,7 +222,7 @@ extension PodReader {
 
     mutating func readSelector(_ value: ComposeValue) throws(FileNote) {
         for entry in value.entries {
-            try wish(entry.key, "In", [try entry.value.string(entry.key)], entry.value)
+            try spec(entry.key, "In", [try entry.value.string(entry.key)], entry.value)
         }
     }
 
@@ -235,7 +235,7 @@ extension PodReader {
                 "hosts are chosen by all conditions together", fix: "keep one of nodeSelectorTerms")
         }
         for item in terms.items[0]["matchExpressions"]?.items ?? [] {
-            try wish(
+            try spec(
                 try item["key"]?.string("key") ?? "", try item["operator"]?.string("operator") ?? "",
                 try item["values"]?.strings("values") ?? [], item)
         }
@@ -245,7 +245,7 @@ extension PodReader {
         }
     }
 
-    private mutating func wish(
+    private mutating func spec(
         _ label: String, _ way: String, _ values: [String], _ place: ComposeValue
     ) throws(FileNote) {
         let name = label.split(separator: "/").last.map(String.init) ?? label

@@ -132,7 +132,7 @@ package struct NetworkPlan: Equatable, Sendable {
     }
 
     private static let door: [Placed] = {
-        let address = AddressPrefix(DoorAddress.v4)
+        let address = AddressPrefix(PortProxyAddress.v4)
         let all = AddressPrefix(IPAddress(v4: 0), 0)
         return [
             Placed(space: .mesh, step: .route(Route(destination: address, device: meshDevice))),

@@ -25,7 +25,7 @@ struct SidecarSupervision {
     /// A sidecar that has served for so long, in nanoseconds, isn't failing at its start.
     static let settled: UInt64 = 5_000_000_000
     /// In which a sidecar says what it speaks, if it does.
-    static let wordPatience: UInt64 = 2_000_000_000
+    static let wordTimeout: UInt64 = 2_000_000_000
 
     /// 0 while none runs.
     private(set) var processID: pid_t
@@ -194,7 +194,7 @@ struct SidecarSupervision {
         Descriptors.makeNonBlocking(control)
         begin()
         // What it would open itself may be open here.
-        if kept.isEmpty { introduce() } else { wordBy = now &+ SidecarSupervision.wordPatience }
+        if kept.isEmpty { introduce() } else { wordBy = now &+ SidecarSupervision.wordTimeout }
     }
 
     /// Tells a later sidecar what the first was told by and by.

@@ -153,7 +153,7 @@ final class HostAgent {
         let (now, before) = (monotonicMilliseconds(), takeovers)
         takeovers = [:]
         isAlert = groups.contains { group in
-            group.takesOver && hosts.contains { $0.sheet.host == group.home && !$0.isAlive }
+            group.takesOver && hosts.contains { $0.hostStatus.host == group.home && !$0.isAlive }
         }
         for group in groups {
             guard let takeover = try HomeChange(group, hosts, domain) else { continue }
@@ -198,11 +198,13 @@ final class HostAgent {
         for volume in here where records.record(of: volume).map({ $0.epoch < group.epoch }) ?? true {
             try records.update(volume) { $0.epoch = group.epoch }
         }
-        guard !here.isEmpty, let own = hosts.first(where: { $0.sheet.host == host })?.sheet else { return }
+        guard !here.isEmpty, let own = hosts.first(where: { $0.hostStatus.host == host })?.hostStatus else {
+            return
+        }
         guard group.copies > 1 else { return tidy(group, hosts) }
         for sender in LogSender.all(of: group, hosts, paths) { start(sender.name, sender.run) }
         // A first copy of a database that is still setting itself up wouldn't start.
-        let isCopied = hosts.contains { !$0.sheet.details.copies(of: here).isEmpty }
+        let isCopied = hosts.contains { !$0.hostStatus.details.copies(of: here).isEmpty }
         guard isCopied || !group.claims(on: own).contains(where: { $0.standing == .starting }) else { return }
         // Another name lets the job run at once: a copy is due as soon as a host has come or gone.
         let holders = group.candidates(among: hosts).sorted().joined(separator: ", ")

@@ -75,7 +75,7 @@ final class HostLink {
         var on: Int32 = 1
         setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
         stream = FrameStream(descriptor: descriptor)
-        stream.setPatience(seconds: HostLink.silenceSeconds)
+        stream.setTimeout(seconds: HostLink.silenceSeconds)
         var state = HandshakeState(
             pattern: HostLink.pattern, initiator: isCaller, prologue: Array("mesh/1 volumes".utf8), s: nil,
             e: X25519KeyPair(secret: try KeyFiles.random()), rs: nil)
@@ -111,7 +111,7 @@ final class HostLink {
         // A transfer from a lost home must not keep the copy locked when a takeover needs it.
         stream.isPeerAlive = { [host = peer.host] in
             let known = try? DomainHosts.running(paths)?.all()
-            return known?.first { $0.sheet.host == host }?.isAlive ?? true
+            return known?.first { $0.hostStatus.host == host }?.isAlive ?? true
         }
     }
 
@@ -181,8 +181,8 @@ final class HostLink {
 
     /// Throws the other side's refusal.
     func answer(within seconds: Int = workSeconds) throws -> HostMessage {
-        stream.setPatience(seconds: seconds)
-        defer { stream.setPatience(seconds: 3 * HostLink.silenceSeconds) }
+        stream.setTimeout(seconds: seconds)
+        defer { stream.setTimeout(seconds: 3 * HostLink.silenceSeconds) }
         guard let message = try? HostMessage(canonical: try receive(atMost: SnapshotIndex.bytesMaximum))
         else {
             throw Complaint("the connection broke off", fix: "see mesh hosts")

@@ -111,8 +111,8 @@ struct AlertRequest {
             [("mail-from", from), ("upload-file", "-")] + receiver.recipients.map { ("mail-rcpt", $0) }
         // A password never crosses a network in the clear, unless the file says so.
         let isLocal = ["localhost", "127.0.0.1", "::1"].contains(receiver.endpoint?.host)
-        if let wish = receiver.options["tls"] {
-            if wish == "true" { options.append(("ssl-reqd", nil)) }
+        if let spec = receiver.options["tls"] {
+            if spec == "true" { options.append(("ssl-reqd", nil)) }
         } else if !isLocal {
             options.append((user == nil ? "ssl" : "ssl-reqd", nil))
         }

@@ -96,7 +96,8 @@ struct AppliedAlerts {
     /// Waits until the living managers have them.
     ///
     /// - Returns: notes.
-    func carryOut(_ place: PlaceOptions, isTrial: Bool, _ outcomes: inout KeptOutcomes) throws -> [String] {
+    func carryOut(_ place: PlaceOptions, isTrial: Bool, _ outcomes: inout ManagedOutcomes) throws -> [String]
+    {
         var stored = try StoredAlerts(place.paths)
         let isSame = stored.settings.receivers == receivers
         guard !isTrial else {

@@ -16,7 +16,7 @@ struct AppliedCompose {
 
     /// - Parameters:
     ///   - files: whole paths; a later file overrides those before it.
-    ///   - place: where kept wishes lie.
+    ///   - place: where kept specs lie.
     ///   - runsCommands: whether the commands of secrets run now, so that a new value is a change.
     init(
         _ files: [String], _ options: ComposeOptions, trustDomain: String?, place: MeshPaths,
@@ -88,22 +88,22 @@ struct AppliedCompose {
 
     /// Another project of the same name would lose its workloads to this one.
     func refuseStrangers(in paths: MeshPaths) throws(Complaint) {
-        for (name, wish) in kept(in: paths) where wish.source != source {
-            let isOfCompose = ComposeFolder.isNamed(String(wish.source.split(separator: "/").last ?? ""))
-            guard isOfCompose, ComposeFolder.folder(of: wish.source) != plan.project.folder else { continue }
+        for (name, spec) in kept(in: paths) where spec.source != source {
+            let isOfCompose = ComposeFolder.isNamed(String(spec.source.split(separator: "/").last ?? ""))
+            guard isOfCompose, ComposeFolder.folder(of: spec.source) != plan.project.folder else { continue }
             // The domain's project may have been applied on another host, from another folder.
-            let isOwn = StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.wish == nil
+            let isOwn = StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec == nil
             // After the loss of that host its orders are signed here, and its file is gone.
-            guard isOwn || StoredOrders.isSignedHere(name, in: paths) && FileStatus(wish.source) != nil else {
+            guard isOwn || StoredOrders.isSignedHere(name, in: paths) && FileStatus(spec.source) != nil else {
                 continue
             }
             throw Complaint(
-                "\(wish.source) is a project called \(plan.namespace), too, and \(name) is its workload",
+                "\(spec.source) is a project called \(plan.namespace), too, and \(name) is its workload",
                 fix: "write another name: into one of them, or -p NAME", exitCode: 2)
         }
     }
 
-    private func kept(in paths: MeshPaths) -> [(WorkloadName, Wish)] {
+    private func kept(in paths: MeshPaths) -> [(WorkloadName, WorkloadSpec)] {
         StoredOrders.specs(in: paths).filter { $0.key.namespace == plan.namespace }.sorted { $0.key < $1.key }
             .map { ($0.key, $0.value) }
     }

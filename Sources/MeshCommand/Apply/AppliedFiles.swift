@@ -27,7 +27,7 @@ struct AppliedFiles {
     ///
     /// - Parameters:
     ///   - paths: without any, the compose project that the current folder is in.
-    ///   - place: where kept wishes lie.
+    ///   - place: where kept specs lie.
     ///   - runsCommands: whether the commands of secrets run.
     init(
         _ paths: [String], trustDomain: String?, options: ComposeOptions? = nil,
@@ -93,7 +93,7 @@ struct AppliedFiles {
     private mutating func take(_ found: [AppliedWorkload]) {
         workloads += found.map { workload in
             var workload = workload
-            workload.wish.surroundings = AppliedFiles.surroundings()
+            workload.spec.surroundings = AppliedFiles.surroundings()
             return workload
         }
     }
@@ -147,7 +147,7 @@ struct AppliedFiles {
         }
         for var workload in found {
             try refuseMissing(workload)
-            workload.wish.surroundings = AppliedFiles.surroundings()
+            workload.spec.surroundings = AppliedFiles.surroundings()
             workloads.append(workload)
         }
     }
@@ -200,10 +200,10 @@ struct AppliedFiles {
             let folder = program.folder ?? ""
             try refuseMissing(
                 program.command,
-                in: folder.hasPrefix("/") ? folder : "\(workload.wish.folder)/\(folder)", of: workload)
+                in: folder.hasPrefix("/") ? folder : "\(workload.spec.folder)/\(folder)", of: workload)
         }
         let words = workload.configuration.command
-        if !words.isEmpty { try refuseMissing(words, in: workload.wish.folder, of: workload) }
+        if !words.isEmpty { try refuseMissing(words, in: workload.spec.folder, of: workload) }
     }
 
     private func refuseMissing(
@@ -213,7 +213,7 @@ struct AppliedFiles {
         let program = words.count > 3 && words[1...2] == ["hold", "--"] ? words[3] : words[0]
         guard ProgramSearch.find(program, folder: folder, searchPath: searchPath) == nil else { return }
         throw Complaint(
-            "\(workload.wish.source): the program \(program) isn't "
+            "\(workload.spec.source): the program \(program) isn't "
                 + (program.contains("/") ? "there" : "on the PATH, which is \(searchPath)"),
             fix: "install it, or correct its name", exitCode: 2)
     }
@@ -228,10 +228,10 @@ struct AppliedFiles {
     private func refuseTwins() throws(Complaint) {
         var sources: [WorkloadName: String] = [:]
         for workload in workloads {
-            let name = workload.wish.workload
-            if let other = sources.updateValue(workload.wish.source, forKey: name) {
+            let name = workload.spec.workload
+            if let other = sources.updateValue(workload.spec.source, forKey: name) {
                 throw Complaint(
-                    "\(other) and \(workload.wish.source) both name the workload \(name)",
+                    "\(other) and \(workload.spec.source) both name the workload \(name)",
                     fix: "give one of them another name or namespace", exitCode: 2)
             }
         }

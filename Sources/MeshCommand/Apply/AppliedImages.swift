@@ -32,32 +32,32 @@ enum AppliedImages {
                     (digests[name], health) = (image?.digest, image?.healthCheck)
                 }
                 let first = workloads[index].compose?.members.first?.configuration ?? configuration
-                if settings.name == first.image.name, workloads[index].wish.health == nil,
+                if settings.name == first.image.name, workloads[index].spec.health == nil,
                     !workloads[index].isUnchecked
                 {
-                    workloads[index].wish.health = health
+                    workloads[index].spec.health = health
                 }
                 if let health { workloads[index].checkMembers(of: settings.name, by: health) }
             }
-            workloads[index].wish.images = digests
-            if configuration.place.update.isSet { workloads[index].wish.orderImages() }
+            workloads[index].spec.images = digests
+            if configuration.place.update.isSet { workloads[index].spec.orderImages() }
         }
     }
 
     /// The standing spec, where `update:` has chosen its images. This host may have an older one under the name, or one that failed.
     private static func updatedSpec(
         of workload: AppliedWorkload, in paths: MeshPaths, isAnew: Bool
-    ) throws(Complaint) -> Wish? {
+    ) throws(Complaint) -> WorkloadSpec? {
         guard workload.configuration.place.update.isSet else { return nil }
         guard workload.compose?.services.allSatisfy({ $0.build == nil }) != false,
             workload.compose?.pulling != .never
         else {
             throw Complaint(
-                "\(workload.wish.workload) has update, and its image doesn't come from a registry",
+                "\(workload.spec.workload) has update, and its image doesn't come from a registry",
                 fix: "leave update out beside build and pull_policy: never", exitCode: 2)
         }
         guard !isAnew, workload.compose?.pulling != .always,
-            let standing = StoredOrders.spec(of: workload.wish.workload, in: paths),
+            let standing = StoredOrders.spec(of: workload.spec.workload, in: paths),
             standing.place.update.isSet
         else { return nil }
         return standing
@@ -69,15 +69,15 @@ extension AppliedWorkload {
     fileprivate mutating func checkMembers(of image: String, by health: HealthCheck) {
         for (member, var program) in zip(compose?.members ?? [], configuration.programs).dropFirst()
         where program.image.name == image && !member.isUnchecked
-            && !wish.checks.contains(where: { $0.program == program.name })
+            && !spec.checks.contains(where: { $0.program == program.name })
         {
             program.health = health
-            if let checks = ProgramChecks(program) { wish.checks.append(checks) }
+            if let checks = ProgramChecks(program) { spec.checks.append(checks) }
         }
     }
 }
 
-extension Wish {
+extension WorkloadSpec {
     /// Its check, where that is the image's and not the file's.
     var healthOfImage: HealthCheck? { typed?.health == nil ? health : nil }
 }

@@ -15,7 +15,7 @@ struct AppliedManifests {
     /// - Parameters:
     ///   - files: whole paths, whose objects know each other.
     ///   - namespace: of objects that name none.
-    ///   - place: where kept wishes lie.
+    ///   - place: where kept specs lie.
     init(_ files: [String], namespace: String, trustDomain: String?, place: MeshPaths) throws {
         self.files = files
         var documents: [ComposeValue] = []

@@ -98,9 +98,9 @@ struct AppliedPrograms {
             throw FileNote(1, contradiction.error.what, fix: contradiction.error.fix)
         }
         var workload = AppliedWorkload(configuration, source: path, folder: program.folder ?? folder)
-        workload.wish.environment = program.environment
-        workload.wish.patience = program.patience
-        workload.wish.preparation = program.preparation
+        workload.spec.environment = program.environment
+        workload.spec.patience = program.patience
+        workload.spec.preparation = program.preparation
         workload.notes = program.notes.map { ConfigurationProblem(file: $0.file, line: $0.line, $0.error) }
         return workload
     }

@@ -35,9 +35,9 @@ enum AppliedTimes {
     }
 
     /// What `mesh apply` says of one that has a schedule; nil for one that just runs.
-    static func outcome(_ wish: Wish, _ runner: RunnerClient) throws(Complaint) -> String? {
-        guard wish.schedule.isSet else { return nil }
-        let kept = try runner.list().first { $0.workload == wish.workload }
+    static func outcome(_ spec: WorkloadSpec, _ runner: RunnerClient) throws(Complaint) -> String? {
+        guard spec.schedule.isSet else { return nil }
+        let kept = try runner.list().first { $0.workload == spec.workload }
         return span(until: kept?.nextRun).map { "runs next in \($0)" } ?? "is applied, and never runs"
     }
 

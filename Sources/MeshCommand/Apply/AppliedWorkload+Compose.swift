@@ -1,4 +1,4 @@
-// From what a compose file or a manifest comes to, to a wish for the runner.
+// From what a compose file or a manifest comes to, to a spec for the runner.
 
 import Applications
 import Primitives
@@ -22,10 +22,10 @@ extension AppliedWorkload {
                 ])
         }
         self.init(workload.configuration, source: source, folder: folder)
-        wish.preparation.limits = workload.limits
-        wish.labels = workload.labels
-        wish.networks = workload.networks
-        if let patience = workload.patience { wish.patience = patience }
+        spec.preparation.limits = workload.limits
+        spec.labels = workload.labels
+        spec.networks = workload.networks
+        if let patience = workload.patience { spec.patience = patience }
         (compose, isUnchecked) = (workload, workload.isUnchecked)
     }
 }

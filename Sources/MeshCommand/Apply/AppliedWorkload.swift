@@ -6,7 +6,7 @@ import SidecarProtocol
 /// One workload as a file wants it.
 struct AppliedWorkload {
     /// Without the config, until `spec` puts that in.
-    var wish: Wish
+    var spec: WorkloadSpec
     var configuration: WorkloadConfiguration
     /// What can't be had as it stands there, a line each.
     var notes: [ConfigurationProblem] = []
@@ -23,26 +23,27 @@ extension AppliedWorkload {
     ///   - source: the file that it was read from.
     ///   - folder: in which the program begins.
     init(_ configuration: WorkloadConfiguration, source: String, folder: String) {
-        var wish = Wish(workload: configuration.workload, configuration: [], source: source, folder: folder)
-        (wish.health, wish.readiness) = (configuration.health, configuration.readiness)
-        (wish.restart, wish.needs) = (configuration.restart, configuration.needs)
-        (wish.place, wish.schedule) = (configuration.place, configuration.schedule)
-        wish.checks = configuration.programs.compactMap { ProgramChecks($0) }
-        wish.keepsLog = configuration.log == nil
-        self.init(wish: wish, configuration: configuration)
+        var spec = WorkloadSpec(
+            workload: configuration.workload, configuration: [], source: source, folder: folder)
+        (spec.health, spec.readiness) = (configuration.health, configuration.readiness)
+        (spec.restart, spec.needs) = (configuration.restart, configuration.needs)
+        (spec.place, spec.schedule) = (configuration.place, configuration.schedule)
+        spec.checks = configuration.programs.compactMap { ProgramChecks($0) }
+        spec.keepsLog = configuration.log == nil
+        self.init(spec: spec, configuration: configuration)
     }
 
     /// As an order carries it: with the typed config, and with its text for people and for hosts of earlier releases.
     ///
     /// - Parameter former: the spec whose running programs take this one over; nil where it needs a start of its own.
-    func spec(continuing former: Wish?) -> Wish {
-        var (wish, configuration) = (wish, configuration)
+    func spec(continuing former: WorkloadSpec?) -> WorkloadSpec {
+        var (spec, configuration) = (spec, configuration)
         // It is the order's.
         configuration.place = PlaceSettings()
-        wish.compiled = configuration.encoded()
-        wish.configuration = Array(YAMLText.file(configuration).utf8) + (former?.saltLine ?? [])
-        wish.statedLaunchVersion = former?.launchVersion ?? launchVersion
-        return wish
+        spec.compiled = configuration.encoded()
+        spec.configuration = Array(YAMLText.file(configuration).utf8) + (former?.saltLine ?? [])
+        spec.statedLaunchVersion = former?.launchVersion ?? launchVersion
+        return spec
     }
 
     /// A hash of all that only a new start changes, in its canonical form.
@@ -52,21 +53,21 @@ extension AppliedWorkload {
         for key in ConfigurationKey.all where !key.needsStart && key.name != "names" {
             key.copy(plain, &fixed)
         }
-        var launch = Wish(
-            workload: wish.workload, configuration: fixed.encoded(), source: "", folder: wish.folder)
+        var launch = WorkloadSpec(
+            workload: spec.workload, configuration: fixed.encoded(), source: "", folder: spec.folder)
         (launch.environment, launch.preparation, launch.files) = (
-            wish.environment, wish.preparation, wish.files
+            spec.environment, spec.preparation, spec.files
         )
-        return launch.version(turn: wish.schedule.isSet ? 1 : 0)
+        return launch.version(turn: spec.schedule.isSet ? 1 : 0)
     }
 }
 
-extension Wish {
+extension WorkloadSpec {
     /// For the domain. Every host may read mesh's own specs.
-    func salted() throws -> Wish {
+    func salted() throws -> WorkloadSpec {
         guard saltLine.isEmpty, !IdentityPattern.meshOwn.matches(workload) else { return self }
-        var wish = self
-        wish.addSalt(try KeyFiles.random().withUnsafeBytes { Array($0.prefix(16)) })
-        return wish
+        var spec = self
+        spec.addSalt(try KeyFiles.random().withUnsafeBytes { Array($0.prefix(16)) })
+        return spec
     }
 }

@@ -72,7 +72,7 @@ struct Apply: Verb {
             workloads, options.place, trustDomain: trustDomain, isTrial: diff, hasGuests: invitation != nil)
         // Before these services start, which may call the others at once.
         let linking = try applied.compose?.networks.tell(options.place, isTrial: diff) ?? []
-        var outcomes = KeptOutcomes()
+        var outcomes = ManagedOutcomes()
         if diff { deployment.plan(&outcomes) } else { try deployment.carryOut(&outcomes) }
         if !diff { try AppliedSites.report(workloads, paths, &outcomes) }
         let alertNotes = try applied.alerts?.carryOut(options.place, isTrial: diff, &outcomes) ?? []
@@ -85,7 +85,7 @@ struct Apply: Verb {
             + (deployment.notes + linking + alertNotes).map { Table.visible($0) + "\n" }.joined()
             + (needs.notes + (applied.compose?.leftovers(in: paths) ?? [])
             + HostLimits.notes(on: workloads.map(\.configuration))
-            + TakeoverReport.notes(on: workloads.map(\.wish), paths)).map { Table.visible($0) + "\n" }
+            + TakeoverReport.notes(on: workloads.map(\.spec), paths)).map { Table.visible($0) + "\n" }
             .joined() + answer.warning
             + (advice.map { "note: \($0)\n" } ?? "")
         if let invitation { answer.text += "\n" + invitation.text }
@@ -100,7 +100,7 @@ struct Apply: Verb {
     private static func notes(_ applied: AppliedFiles) -> String {
         applied.workloads.flatMap { workload in
             workload.notes.map {
-                Table.visible("\($0.file ?? workload.wish.source):\($0.line): note: \($0.error)") + "\n"
+                Table.visible("\($0.file ?? workload.spec.source):\($0.line): note: \($0.error)") + "\n"
             }
         }.joined() + (applied.compose?.notes ?? []).map { Table.visible($0) + "\n" }.joined()
             + (applied.manifests?.notes ?? []).map { Table.visible($0) + "\n" }.joined()

@@ -10,7 +10,7 @@ enum BindFolders {
         var ordered: Set<String>?
         for workload in workloads {
             for place in workload.compose?.hostPaths ?? []
-            where place.isMade && place.path.hasPrefix(workload.wish.folder + "/")
+            where place.isMade && place.path.hasPrefix(workload.spec.folder + "/")
                 && FileStatus(place.path) == nil
             {
                 ordered = ordered ?? Set(StoredOrders.specs(in: paths).values.flatMap(\.paths))

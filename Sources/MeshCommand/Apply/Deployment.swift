@@ -9,16 +9,16 @@ import SidecarProtocol
 struct Deployment {
     private struct Step {
         let scope: OrderScope
-        let wish: Wish
+        let spec: WorkloadSpec
         let turn: UInt64
-        let change: WishChange
+        let change: SpecChange
         /// Whether the order that holds says the same, and isn't stopped.
         let isSame: Bool
         /// The former order, where it works and can come back should the new version fail.
         var fallback: PlacementOrder.Subject?
 
-        var subject: PlacementOrder.Subject { .run(wish, isStopped: false, turn: turn) }
-        var name: WorkloadName { wish.workload }
+        var subject: PlacementOrder.Subject { .run(spec, isStopped: false, turn: turn) }
+        var name: WorkloadName { spec.workload }
         var isDoor: Bool { IdentityPattern.meshOwn.matches(name) }
     }
 
@@ -48,14 +48,14 @@ struct Deployment {
             hosts[.domain] = try DomainHosts(runner, begins: !isTrial, hasGuests: hasGuests)
         }
         // `OwnedNames` has refused the others, where the domain has them.
-        let names = workloads.map(\.wish.workload)
+        let names = workloads.map(\.spec.workload)
         let operated = Set(names.filter { hosts[.domain]?.mayOperate($0) == true })
         noteOwn(names.filter { !operated.contains($0) })
         var shared: [WorkloadName: PlacementOrder.Subject] = [:]
         if let domain = hosts[.domain], !operated.isEmpty {
             try domain.waitUntilHeard()
             if let note = try SealChecks.note(of: operated, domain) { notes.append(note) }
-            let needed = workloads.filter { operated.contains($0.wish.workload) }.flatMap(\.wish.needs)
+            let needed = workloads.filter { operated.contains($0.spec.workload) }.flatMap(\.spec.needs)
             let sharing = try Sharing(operated.union(needed.map(\.workload)), with: domain)
             if let name = sharing.doubles.first(where: operated.contains) {
                 throw Complaint(
@@ -65,20 +65,20 @@ struct Deployment {
             if isTrial { shared = sharing.subjects } else { try sharing.carryOut() }
         }
         if !operated.isEmpty { orphans = try hosts[.domain]?.orphans() ?? [] }
-        for var workload in Need.sorted(workloads, by: \.wish) {
-            let name = workload.wish.workload
+        for var workload in Need.sorted(workloads, by: \.spec) {
+            let name = workload.spec.workload
             let scope: OrderScope = operated.contains(name) ? .domain : .host
-            let standing = try hosts[scope]?.order(of: name)?.wish ?? hosts[.host]?.order(of: name)?.wish
-            try BackupKey.settle(&workload.wish, after: standing, isTrial: isTrial, place.paths)
+            let standing = try hosts[scope]?.order(of: name)?.spec ?? hosts[.host]?.order(of: name)?.spec
+            try BackupKey.settle(&workload.spec, after: standing, isTrial: isTrial, place.paths)
             let parts = AppliedPlaces.parts(of: workload, after: standing, in: scope, place.paths)
             for part in parts {
                 let former =
-                    try shared[part.wish.workload] ?? hosts[scope]?.order(of: part.wish.workload)?.subject
+                    try shared[part.spec.workload] ?? hosts[scope]?.order(of: part.spec.workload)?.subject
                 steps.append(try step(part, after: former, in: scope))
             }
             // Beside a gateway a former door is passed over, and is there for a way back.
-            if parts.count == 1, parts[0].wish.published.isEmpty,
-                try hosts[scope]?.order(of: name.door)?.wish != nil
+            if parts.count == 1, parts[0].spec.published.isEmpty,
+                try hosts[scope]?.order(of: name.door)?.spec != nil
             {
                 formerDoors.append((name.door, scope))
             }
@@ -86,7 +86,7 @@ struct Deployment {
     }
 
     /// Standing orders with newer images.
-    init(updating specs: [Wish], _ domain: DomainHosts) throws {
+    init(updating specs: [WorkloadSpec], _ domain: DomainHosts) throws {
         (trustDomain, hosts[.host]) = (nil, DomainHosts(own: domain.runner))
         hosts[domain.scope] = domain
         for spec in Need.sorted(specs, by: { $0 }) {
@@ -94,7 +94,7 @@ struct Deployment {
                 continue
             }
             var step = Step(
-                scope: domain.scope, wish: spec, turn: turn, change: .restart(["its image"]), isSame: false)
+                scope: domain.scope, spec: spec, turn: turn, change: .restart(["its image"]), isSame: false)
             step.fallback = try fallback(of: step, to: old)
             steps.append(step)
         }
@@ -117,37 +117,37 @@ struct Deployment {
         _ applied: AppliedWorkload, after former: PlacementOrder.Subject?, in scope: OrderScope
     ) throws -> Step {
         var workload = applied
-        var (old, isStopped, turn): (Wish?, Bool, UInt64) = (nil, false, 0)
-        if case .run(let wish, let stopped, let last)? = former {
-            (old, isStopped, turn) = (wish, stopped, last)
+        var (old, isStopped, turn): (WorkloadSpec?, Bool, UInt64) = (nil, false, 0)
+        if case .run(let spec, let stopped, let last)? = former {
+            (old, isStopped, turn) = (spec, stopped, last)
         }
         if scope == .domain, let domain = hosts[.domain] {
-            try ExclusiveHome.settle(&workload.wish, former: old, domain)
+            try ExclusiveHome.settle(&workload.spec, former: old, domain)
         }
-        workload.wish.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
-        let change = WishChange(from: old, to: workload, trustDomain: trustDomain)
-        let isOrphan = scope == .domain && orphans.contains(workload.wish.workload)
+        workload.spec.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
+        let change = SpecChange(from: old, to: workload, trustDomain: trustDomain)
+        let isOrphan = scope == .domain && orphans.contains(workload.spec.workload)
         var spec = workload.spec(continuing: change.needsStart ? nil : old)
         if scope == .domain, change.needsStart { spec = try spec.salted() }
         var step = Step(
-            scope: scope, wish: spec, turn: turn, change: change,
-            isSame: change == .none && !isStopped && !isOrphan && old?.place == workload.wish.place)
+            scope: scope, spec: spec, turn: turn, change: change,
+            isSame: change == .none && !isStopped && !isOrphan && old?.place == workload.spec.place)
         if let old, change.needsStart, !step.isDoor { step.fallback = try fallback(of: step, to: old) }
         return step
     }
 
     /// Nil unless the former spec serves now. A job doesn't: its former version would run once more, and count as completed.
-    private func fallback(of step: Step, to former: Wish) throws -> PlacementOrder.Subject? {
-        guard !former.isOutline, !former.schedule.isSet, !step.wish.schedule.isSet,
+    private func fallback(of step: Step, to former: WorkloadSpec) throws -> PlacementOrder.Subject? {
+        guard !former.isOutline, !former.schedule.isSet, !step.spec.schedule.isSet,
             let hosts = hosts[step.scope],
             try hosts.view().progress(of: step.name, in: step.scope).running.contains(where: {
                 $0.claim.standing == .ready
             })
         else { return nil }
         var old = former
-        old.place.home = step.wish.place.home
+        old.place.home = step.spec.place.home
         // The name leads to the new image. A domain's orders pin theirs in any case.
-        if step.scope == .host, old.images.differs(from: step.wish.images) {
+        if step.scope == .host, old.images.differs(from: step.spec.images) {
             let store = ImageStore(paths: hosts.runner.paths)
             guard
                 old.imageNames.allSatisfy({ name in
@@ -160,17 +160,17 @@ struct Deployment {
         return .run(old, isStopped: false, turn: step.turn)
     }
 
-    func plan(_ outcomes: inout KeptOutcomes) {
+    func plan(_ outcomes: inout ManagedOutcomes) {
         for step in steps {
             let isRolled = step.scope == .domain && step.change.needsStart && step.change != .new
-            let plan = step.change == .none && !step.isSame ? WishChange.new.plan : step.change.plan
+            let plan = step.change == .none && !step.isSame ? SpecChange.new.plan : step.change.plan
             outcomes.add(step.name, isRolled ? "would be changed, one by one" : plan)
         }
     }
 
     // MARK: Carrying it out
 
-    func carryOut(_ outcomes: inout KeptOutcomes) throws {
+    func carryOut(_ outcomes: inout ManagedOutcomes) throws {
         for (door, scope) in formerDoors { try hosts[scope]?.send(.remove(door)) }
         for (door, scope) in formerDoors { try hosts[scope]?.waitUntilEnded([door]) }
         // A door begins once its workload has let go of the port.
@@ -181,7 +181,7 @@ struct Deployment {
                 try hosts[step.scope]?.send(step.subject, fallback: step.fallback)
             }
             // Beside a gateway a door runs on hosts of earlier releases alone, which aren't waited for.
-            let replaced = steps.filter { !$0.wish.published.isEmpty }.map(\.name.door)
+            let replaced = steps.filter { !$0.spec.published.isEmpty }.map(\.name.door)
             for step in part where !replaced.contains(step.name) {
                 if let hosts = hosts[step.scope] {
                     try report(step, hosts, before[step.name] ?? [], &outcomes)
@@ -200,11 +200,11 @@ struct Deployment {
     }
 
     private func report(
-        _ step: Step, _ hosts: DomainHosts, _ before: Set<Int32>, _ outcomes: inout KeptOutcomes
+        _ step: Step, _ hosts: DomainHosts, _ before: Set<Int32>, _ outcomes: inout ManagedOutcomes
     ) throws {
         let outcome = try wait(for: step, hosts)
         guard case .runs(let instances) = outcome else {
-            let waits = step.wish.place.home.isEmpty ? nil : try WaitingWork.all(hosts, of: step.name).first
+            let waits = step.spec.place.home.isEmpty ? nil : try WaitingWork.all(hosts, of: step.name).first
             guard let waits, !waits.advice.isEmpty else { return outcomes.add(step.name, outcome, hosts) }
             return outcomes.fail(
                 step.name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))
@@ -212,11 +212,11 @@ struct Deployment {
         // The version has proved itself, which a later order tells all hosts. On this host alone it would run a job again.
         let isOver = step.scope == .host && instances.contains { $0.claim.standing == .completed }
         if step.fallback != nil, !isOver, let last = try hosts.order(of: step.name),
-            last.version == step.wish.version(turn: step.turn)
+            last.version == step.spec.version(turn: step.turn)
         {
             try hosts.send(last.subject)
         }
-        if let failure = try GatewayWait(hosts: hosts).failure(of: step.wish) {
+        if let failure = try GatewayWait(hosts: hosts).failure(of: step.spec) {
             return outcomes.add(step.name, failure, hosts)
         }
         guard step.scope == .host else {
@@ -229,7 +229,7 @@ struct Deployment {
                 }
             return outcomes.add(step.name, outcome, hosts, prefix: prefix)
         }
-        if let next = try AppliedTimes.outcome(step.wish, hosts.runner) {
+        if let next = try AppliedTimes.outcome(step.spec, hosts.runner) {
             return outcomes.add(step.name, next, on: instances.hosts)
         }
         let goesOn = try !before.isDisjoint(with: processes()[step.name] ?? [])
@@ -245,41 +245,41 @@ struct Deployment {
 
     /// A workload that must never run twice is only one host's to take: where that one can't, the next is named.
     private func wait(for step: Step, _ hosts: DomainHosts) throws -> DomainHosts.Outcome {
-        var wish = step.wish
+        var spec = step.spec
         var refused: Set<String> = []
         let isChange =
             step.fallback != nil || step.change.needsStart && step.change != .new && step.scope == .domain
-        let version = step.isSame && step.scope == .domain ? nil : wish.version(turn: step.turn)
+        let version = step.isSame && step.scope == .domain ? nil : spec.version(turn: step.turn)
         while true {
             let outcome = try hosts.waitUntilPlaced(step.name, version: version, isChange: isChange)
-            let home = wish.place.home
+            let home = spec.place.home
             guard case .failed = outcome, step.change == .new, !home.isEmpty,
                 try hosts.view().answers(to: step.name).contains(where: {
                     $0.host == home && $0.verdict == .refuses
                 })
             else { return outcome }
             refused.insert(home)
-            guard let next = try? ExclusiveHome.choose(for: wish, hosts, but: refused),
+            guard let next = try? ExclusiveHome.choose(for: spec, hosts, but: refused),
                 !refused.contains(next)
             else { return outcome }
-            wish.place.home = next
-            try hosts.send(.run(wish, isStopped: false, turn: step.turn))
+            spec.place.home = next
+            try hosts.send(.run(spec, isStopped: false, turn: step.turn))
         }
     }
 }
 
 extension Need {
     /// Each behind those that it needs, and else as they were. So no host hears of a change before that of its needs.
-    static func sorted<Item>(_ items: [Item], by wish: (Item) -> Wish) -> [Item] {
-        var left = Dictionary(items.map { (wish($0).workload, $0) }) { first, _ in first }
+    static func sorted<Item>(_ items: [Item], by spec: (Item) -> WorkloadSpec) -> [Item] {
+        var left = Dictionary(items.map { (spec($0).workload, $0) }) { first, _ in first }
         var sorted: [Item] = []
         for first in items {
             // The way from `first`, with the needs of each that are still to be followed.
             var way: [(item: Item, rest: [Need])] = []
-            var next: WorkloadName? = wish(first).workload
+            var next: WorkloadName? = spec(first).workload
             repeat {
                 if let name = next, let item = left.removeValue(forKey: name) {
-                    way.append((item, wish(item).needs.reversed()))
+                    way.append((item, spec(item).needs.reversed()))
                 }
                 next = way.isEmpty ? nil : way[way.count - 1].rest.popLast()?.workload
                 if next == nil, let done = way.popLast() { sorted.append(done.item) }

@@ -37,13 +37,13 @@ enum GrantedFiles {
                 if let written, written != wanted { workloads[index].hasStaleFiles = true }
             }
             let mark = SHA256.hash(Array(lines.joined(separator: "\n").utf8)).prefix(8).hex
-            workloads[index].wish.environment.append("\(Wish.filesMarkName)=\(mark)")
+            workloads[index].spec.environment.append("\(WorkloadSpec.filesMarkName)=\(mark)")
         }
     }
 
     /// Removes this host's copies of the secrets that these specs had, and that no other one has.
-    static func removeSecrets(of specs: [Wish], in paths: MeshPaths) {
-        func places(_ spec: Wish) -> [String] {
+    static func removeSecrets(of specs: [WorkloadSpec], in paths: MeshPaths) {
+        func places(_ spec: WorkloadSpec) -> [String] {
             (spec.typed?.images ?? []).flatMap(\.volumes).compactMap { volume in
                 guard case .named(let name) = volume.source, name.hasPrefix("secrets."), volume.isReadOnly
                 else { return nil }

@@ -20,7 +20,7 @@ struct SharedNetworks {
     /// Those of the plan, with their links.
     private(set) var workloads: [ComposeWorkload]
     /// Specs of other projects that are linked with some of them.
-    private var others: [Wish] = []
+    private var others: [WorkloadSpec] = []
     /// For `mesh plan`: the callers from other projects.
     private(set) var report = ""
 
@@ -126,7 +126,7 @@ extension SharedNetworks {
             .sorted { $0.workload < $1.workload }
         var notes: [String] = []
         for name in others.map(\.workload) {
-            guard let hosts = try scopes.first(where: { try $0.order(of: name)?.wish != nil }),
+            guard let hosts = try scopes.first(where: { try $0.order(of: name)?.spec != nil }),
                 let order = try hosts.order(of: name),
                 case .run(var spec, let isStopped, let turn) = order.subject,
                 let before = spec.typed
@@ -161,7 +161,8 @@ extension SharedNetworks {
     }
 
     /// Not while a change is on trial, and not where the order would start a program again that has ended.
-    private static func mayChange(_ order: PlacementOrder, _ spec: Wish, _ hosts: DomainHosts) throws -> Bool
+    private static func mayChange(_ order: PlacementOrder, _ spec: WorkloadSpec, _ hosts: DomainHosts) throws
+        -> Bool
     {
         guard try hosts.order(of: spec.workload, former: true)?.issuedAt != order.fallbackTime else {
             return false

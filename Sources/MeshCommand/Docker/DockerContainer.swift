@@ -10,7 +10,7 @@ struct DockerContainer: Equatable {
 
     let slot: Slot
     var state = State.created
-    var health: KeptWorkload.Health.State?
+    var health: ManagedWorkload.Health.State?
     /// Nil for this one.
     var host: String?
     /// On this host the launcher's process id; on another one the version of its spec.

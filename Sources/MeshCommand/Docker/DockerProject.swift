@@ -33,8 +33,9 @@ struct DockerProject {
             let (list, hosts) = (try domain.placed(), try domain.all())
             guard list.isHeard || !needsDomain else { return nil }
             works += list.works
-            for host in hosts where host.isAlive && host.sheet.host != list.host {
-                for container in containers(of: host.sheet) where found[container.slot]?.state != .running {
+            for host in hosts where host.isAlive && host.hostStatus.host != list.host {
+                for container in containers(of: host.hostStatus)
+                where found[container.slot]?.state != .running {
                     found[container.slot] = container
                 }
             }
@@ -50,7 +51,7 @@ struct DockerProject {
         return found.values.sorted { $0.slot < $1.slot }.map { completed($0, addresses) }
     }
 
-    private func ownContainer(_ kept: KeptWorkload) -> DockerContainer {
+    private func ownContainer(_ kept: ManagedWorkload) -> DockerContainer {
         var container = DockerProject.container(kept)
         // The runner's own count begins anew with each runner.
         let folder = paths.keptFolder(kept.workload) + (kept.number == 0 ? "" : ".\(UInt64(kept.number) + 1)")
@@ -61,7 +62,7 @@ struct DockerProject {
     }
 
     /// Of another host. One of an earlier release tells its claims alone.
-    private func containers(of status: HostSheet) -> [DockerContainer] {
+    private func containers(of status: HostStatus) -> [DockerContainer] {
         let now = KeyFiles.exactNow()
         let told = (status.details.instances ?? []).filter { $0.slot.workload.namespace == namespace }
         let slots = Set(told.map(\.slot))
@@ -77,7 +78,7 @@ struct DockerProject {
             }
     }
 
-    private static func container(_ kept: KeptWorkload) -> DockerContainer {
+    private static func container(_ kept: ManagedWorkload) -> DockerContainer {
         var container = DockerContainer(kept.slot)
         container.state =
             switch kept.state {
@@ -103,7 +104,7 @@ struct DockerProject {
         return end.isEmpty ? 0 : 1
     }
 
-    private static func container(_ slot: Slot, _ claim: HostSheet.Claim) -> DockerContainer {
+    private static func container(_ slot: Slot, _ claim: HostStatus.Assignment) -> DockerContainer {
         var container = DockerContainer(slot)
         let signs = claim.signs
         if claim.standing == .completed {
@@ -126,22 +127,23 @@ struct DockerProject {
         container.address = addresses?.address(of: name).map { "\(IPAddress(v4: $0))" } ?? ""
         let order = OrderScope.allCases.lazy.compactMap {
             StoredOrders.order(PlacementOrder.key(of: name), $0, in: paths)
-        }.first { $0.wish != nil }
+        }.first { $0.spec != nil }
         container.created = order.map { Int($0.issuedAt.seconds) } ?? container.since
         if container.since == 0 { container.since = container.created }
-        guard let wish = order?.wish ?? Wish.kept(name, in: paths), let config = wish.readConfiguration()
+        guard let spec = order?.spec ?? WorkloadSpec.kept(name, in: paths),
+            let config = spec.readConfiguration()
         else {
             return container
         }
         let imageName = try? ImageName(parsing: config.image.name)
         let image = imageName.flatMap { ImageStore(paths: paths).image($0) }
-        if wish.health == nil, container.host != nil { container.health = nil }
+        if spec.health == nil, container.host != nil { container.health = nil }
         (container.image, container.limits) = (config.image.name, config.limits)
-        container.imageID = imageName.flatMap { wish.images[$0] } ?? image?.digest ?? ""
+        container.imageID = imageName.flatMap { spec.images[$0] } ?? image?.digest ?? ""
         let entrypoint = config.image.entrypoint.isEmpty ? image?.entrypoint ?? [] : config.image.entrypoint
         container.program = (entrypoint + config.command + (image?.command ?? [])).first { !$0.isEmpty } ?? ""
-        (container.ownLabels, container.imageLabels) = (wish.labels, image?.labels ?? [])
-        (container.exposed, container.published) = (image?.ports ?? [], config.publish + wish.published)
+        (container.ownLabels, container.imageLabels) = (spec.labels, image?.labels ?? [])
+        (container.exposed, container.published) = (image?.ports ?? [], config.publish + spec.published)
         return container
     }
 }

@@ -173,7 +173,7 @@ private struct Ejection {
 
     private mutating func stop() throws {
         for (hosts, names) in project.running {
-            var outcomes = KeptOutcomes()
+            var outcomes = ManagedOutcomes()
             if !isDry { try OrderChange.stop.carryOut(names, hosts, &outcomes) }
             for name in names { tell("service", name.description, "stopped") }
         }

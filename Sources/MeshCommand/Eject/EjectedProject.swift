@@ -57,7 +57,7 @@ struct EjectedProject {
         for volume in plan.project.namedVolumes {
             try add(volume.meshName, as: volume.dockerName, key: volume.isExternal ? nil : volume.key)
         }
-        let claims = try domain?.all().map(\.sheet).filter { $0.host != ImageHost.ownName(paths) } ?? []
+        let claims = try domain?.all().map(\.hostStatus).filter { $0.host != ImageHost.ownName(paths) } ?? []
         for workload in plan.workloads {
             let id = workload.configuration.workload
             let others = claims.filter { $0.claims.keys.contains { $0.workload == id } }.map(\.host)
@@ -98,11 +98,11 @@ struct EjectedProject {
         if let domain, let group = groups.first(where: { $0.volumes.contains(title) && $0.home != own }) {
             guard !isLocal else { return notes.append("\(title) stays on \(group.home)") }
             _ = try GroupMove(group, to: own, domain)
-            let sheet = try HostDuty.sheet(of: own, domain)
+            let hostStatus = try HostDuty.hostStatus(of: own, domain)
             guard group.candidates(among: try domain.all()).contains(own) else {
                 throw Complaint(
                     "\(title) is on \(group.home), and this host can't have it: "
-                        + (try VolumeMove.objection(sheet, group, domain)),
+                        + (try VolumeMove.objection(hostStatus, group, domain)),
                     fix: "type this on \(group.home), or on each of the two with --local")
             }
             volume.move = group

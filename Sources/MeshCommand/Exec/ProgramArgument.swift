@@ -12,7 +12,7 @@ enum ProgramArgument {
             })
         else { return nil }
         let (name, specs) = (MeshNames.dashed(text), StoredOrders.specs(in: paths))
-        guard KeptNames.called(name, among: Array(specs.keys)).isEmpty else { return nil }
+        guard ManagedNames.called(name, among: Array(specs.keys)).isEmpty else { return nil }
         let found = specs.flatMap { workload, spec in
             (spec.typed?.programs ?? []).filter {
                 [$0.name, "\(workload.namespace)/\($0.name)"].contains(name)

@@ -116,7 +116,7 @@ struct FlowWatch {
 
     init(paths: MeshPaths, workload: String?, covers: @escaping (String) -> Bool = { _ in true }) {
         (reports, self.workload) = (HostReports(paths: paths, covers: covers), workload)
-        for file in KeptRecords.all(in: paths) { offsets[file.path] = FileStatus(file.path)?.size ?? 0 }
+        for file in StoredRecords.all(in: paths) { offsets[file.path] = FileStatus(file.path)?.size ?? 0 }
     }
 
     /// Those that were written since the last call.

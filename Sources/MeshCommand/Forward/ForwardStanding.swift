@@ -83,7 +83,7 @@ struct ForwardStanding {
     /// What was refused since the last call, as `mesh why` tells it: each once, and again when it has come twice as often.
     mutating func refusals() -> String {
         var list = RefusalList()
-        for file in KeptRecords.all(in: paths) where file.instance == instance.id {
+        for file in StoredRecords.all(in: paths) where file.instance == instance.id {
             for flow in file.tail(bytes: 1 << 18) { list.add(flow, from: file) }
         }
         let status = AdminClient.ask(instance.socket, .get("/status"))

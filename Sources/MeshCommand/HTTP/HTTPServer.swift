@@ -17,7 +17,7 @@ struct HTTPServer {
     var idleSeconds: Int?
 
     /// How long a client may take for its request.
-    private static let patienceSeconds: UInt32 = 5
+    private static let timeoutSeconds: UInt32 = 5
     /// Processes that only refuse.
     private static let refusalsMaximum = 8
 
@@ -66,7 +66,7 @@ struct HTTPServer {
     private static func answer(_ connection: Int32, _ respond: (HTTPRequest) -> HTTPResponse?) {
         signal(SIGALRM, SIG_DFL)
         signal(SIGPIPE, SIG_IGN)
-        alarm(patienceSeconds)
+        alarm(timeoutSeconds)
         let head = HTTPHead.read(connection, atMost: HTTPRequest.bytesMaximum)
         alarm(0)
         var patience = timeval(tv_sec: 30, tv_usec: 0)

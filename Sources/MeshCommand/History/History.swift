@@ -79,7 +79,7 @@ struct History: Verb {
     /// - Returns: the other hosts that answer.
     private static func awaitRunner(_ paths: MeshPaths) -> [String] {
         guard let runner = try? RunnerClient(paths), (try? runner.list()) != nil else { return [] }
-        return ((try? DomainHosts(runner)?.all()) ?? []).filter(\.isAlive).map(\.sheet.host)
+        return ((try? DomainHosts(runner)?.all()) ?? []).filter(\.isAlive).map(\.hostStatus.host)
     }
 
     private func chosen(from all: [StoredHistory.Event], _ paths: MeshPaths) throws -> [StoredHistory.Event] {

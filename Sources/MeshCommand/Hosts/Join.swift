@@ -84,7 +84,7 @@ struct Join: Verb {
         }
 
         try work.stop()
-        var kept = KeptStates(paths)
+        var kept = StateMigration(paths)
         try kept.export()
         DomainChange.endNode(paths)
         let aside = try DomainChange.moveAside(paths, current)
@@ -162,7 +162,7 @@ private struct JoinReport {
     let port: UInt16
     let former: TrustBundle?
     let aside: String?
-    let states: KeptStates
+    let states: StateMigration
     let isLinked: Bool
     let isReachable: Bool?
     let operates: Bool

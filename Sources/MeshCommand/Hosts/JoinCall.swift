@@ -79,10 +79,10 @@ struct JoinCall {
             if case .endpoint(let endpoint) = place { return [endpoint] }
             return []
         }
-        var wish = addrinfo()
-        wish.ai_socktype = Int32(SOCK_STREAM.rawValue)
+        var spec = addrinfo()
+        spec.ai_socktype = Int32(SOCK_STREAM.rawValue)
         var first: UnsafeMutablePointer<addrinfo>?
-        guard getaddrinfo(name, "\(port)", &wish, &first) == 0 else { return [nil] }
+        guard getaddrinfo(name, "\(port)", &spec, &first) == 0 else { return [nil] }
         defer { freeaddrinfo(first) }
         var found: [Endpoint?] = []
         var next = first
@@ -123,8 +123,8 @@ struct JoinCall {
             let wasEstablished = attempt.session?.isEstablished == true
             let messages = try attempt.session?.receive(Array(buffer[..<count])) ?? []
             if attempt.session?.isEstablished == true, !wasEstablished {
-                let wish = JoinRequest(request: request.signed(by: key), time: KeyFiles.exactNow())
-                try attempt.session?.send(wish.encoded())
+                let spec = JoinRequest(request: request.signed(by: key), time: KeyFiles.exactNow())
+                try attempt.session?.send(spec.encoded())
             }
             flush(attempt)
             return try messages.first.map { try JoinAnswer(canonical: $0) }

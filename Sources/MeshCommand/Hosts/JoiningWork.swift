@@ -25,7 +25,7 @@ struct JoiningWork {
         )
         stopped = names
         let own = DomainHosts(own: try RunnerClient.started(place))
-        var outcomes = KeptOutcomes()
+        var outcomes = ManagedOutcomes()
         try OrderChange.stop.carryOut(names, own, &outcomes)
         try own.waitUntilEnded(managed)
     }
@@ -37,7 +37,7 @@ struct JoiningWork {
         do {
             let own = DomainHosts(own: try RunnerClient.started(place))
             let taken = try OwnedNames.ofDomain(own.runner)
-            var (outcomes, names) = (KeptOutcomes(), [WorkloadName]())
+            var (outcomes, names) = (ManagedOutcomes(), [WorkloadName]())
             for name in stopped {
                 if let (why, fix) = try obstacle(to: name, taken, own) {
                     outcomes.fail(name, "stays stopped: \(why)", fix: fix)
@@ -70,7 +70,7 @@ struct JoiningWork {
                 "join again by a join token that permits it: mesh invite --may-run"
             )
         }
-        guard taken == nil, let wish = try own.order(of: name)?.wish, ExclusiveHome.isNeeded(by: wish) else {
+        guard taken == nil, let spec = try own.order(of: name)?.spec, ExclusiveHome.isNeeded(by: spec) else {
             return nil
         }
         return (

@@ -26,7 +26,7 @@ struct DomainImages {
             let runner = try? RunnerClient(paths), case .hosts(let known)? = try? runner.ask(.hosts)
         else { return nil }
         let own = ImageHost.ownName(paths)
-        hosts = known.filter(\.isAlive).compactMap { try? HostSheet(canonical: $0.sheet).host }.filter {
+        hosts = known.filter(\.isAlive).compactMap { try? HostStatus(canonical: $0.hostStatus).host }.filter {
             $0 != own
         }
         guard !hosts.isEmpty else { return nil }

@@ -30,11 +30,11 @@ enum ImageHost {
         configuration.accepts = [
             .init(from: IdentityPattern(namespace: .exactly("mesh"), name: .exactly("image-pull")), ports: [])
         ]
-        var wish = Wish(
+        var spec = WorkloadSpec(
             workload: name, configuration: Array(YAMLText.file(configuration).utf8), source: "mesh",
             folder: "/")
-        wish.keepsLog = true
-        _ = try? runner.ask(.keep(wish.encoded(), restarts: false))
+        spec.keepsLog = true
+        _ = try? runner.ask(.keep(spec.encoded(), restarts: false))
     }
 
     /// Those that this host has kept, under whichever name it had.

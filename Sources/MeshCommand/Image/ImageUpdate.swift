@@ -20,7 +20,7 @@ struct ImageUpdate: Verb {
             Exit codes: 0 all run their newest images; 1 failed.
             """)
 
-    @OptionGroup var subjects: KeptNames
+    @OptionGroup var subjects: ManagedNames
     @Flag(name: .customLong("once"), help: "Pass over images that were tried here before.") var isOnce = false
     @OptionGroup var options: ReportOptions
 
@@ -39,8 +39,8 @@ struct ImageUpdate: Verb {
         guard !sources.isEmpty else {
             throw Complaint("no workload follows a tag", fix: "add update: {at: \"0 4 * * *\"} to its file")
         }
-        let names = try KeptNames.workloads(subjects.names, among: sources)
-        var outcomes = KeptOutcomes()
+        let names = try ManagedNames.workloads(subjects.names, among: sources)
+        var outcomes = ManagedOutcomes()
         let store = ImageStore(paths: runner.paths)
         try store.holding {
             try PrivateFolder.make(runner.paths.imageUpdatesFolder, in: runner.paths)
@@ -64,7 +64,7 @@ private struct UpdateRound {
 
     private var paths: MeshPaths { hosts.runner.paths }
 
-    mutating func carryOut(_ names: [WorkloadName], _ outcomes: inout KeptOutcomes) throws {
+    mutating func carryOut(_ names: [WorkloadName], _ outcomes: inout ManagedOutcomes) throws {
         guard !names.isEmpty else { return }
         try hosts.waitUntilHeard()
         var fetched: [WorkloadName] = []
@@ -79,7 +79,7 @@ private struct UpdateRound {
             }
         }
         // Read after the fetching, which may have taken minutes.
-        var specs: [Wish] = []
+        var specs: [WorkloadSpec] = []
         for name in fetched {
             guard case .run(let old, false, _)? = try hosts.order(of: name)?.subject else {
                 outcomes.add(name, "is stopped")
@@ -105,7 +105,7 @@ private struct UpdateRound {
                 fix: OperatingHosts.advice(paths, or: "mesh trust operator-key"))
         }
         let store = ImageStore(paths: paths)
-        for image in try hosts.order(of: name)?.wish?.imageNames ?? [] where image.digest == nil {
+        for image in try hosts.order(of: name)?.spec?.imageNames ?? [] where image.digest == nil {
             let result =
                 newest[image]
                 ?? Result { () throws(Complaint) in
@@ -116,7 +116,7 @@ private struct UpdateRound {
         }
     }
 
-    private func updated(_ old: Wish) -> Wish {
+    private func updated(_ old: WorkloadSpec) -> WorkloadSpec {
         var (spec, digests) = (old, old.images)
         for name in old.imageNames {
             guard case .success(let image)? = newest[name] else { continue }
@@ -139,9 +139,9 @@ private struct UpdateRound {
         "\(paths.imageUpdatesFolder)/\(name.namespace).\(name.name).tried"
     }
 
-    private func finish(_ spec: Wish) throws {
+    private func finish(_ spec: WorkloadSpec) throws {
         try KeyFiles.replace(triedFile(spec.workload), Array(spec.images.text.utf8))
-        guard try hosts.order(of: spec.workload)?.wish?.images == spec.images else { return }
+        guard try hosts.order(of: spec.workload)?.spec?.images == spec.images else { return }
         for name in spec.imageNames {
             if case .success(let image)? = newest[name] { try ImageStore(paths: paths).give(name, to: image) }
         }

@@ -90,7 +90,7 @@ struct Logs: ParsableCommand {
             isTerminal: isatty(STDOUT_FILENO) == 1 && isatty(STDERR_FILENO) == 1,
             namesWorkloads: prefix ?? names.isGroup)
         let logs = try DomainLogs(selection, view, printer)
-        var kept = KeptWatch(selection, paths, isActive: follow && (names.isGroup || !view.hosts.isEmpty))
+        var kept = ManagedWatch(selection, paths, isActive: follow && (names.isGroup || !view.hosts.isEmpty))
         guard !logs.origins.isEmpty || kept.goesOn() else {
             StandardError.write(logs.view.warning)
             throw missing(logs.view, isGroup: names.isGroup)
@@ -103,7 +103,7 @@ struct Logs: ParsableCommand {
         guard file.map({ FileStatus($0) != nil }) ?? true,
             let files = try? ComposeFolder.named([file].compactMap { $0 }, nil)
         else { return [] }
-        return (try? AppliedFiles(files, trustDomain: nil))?.workloads.map(\.wish.workload.description) ?? []
+        return (try? AppliedFiles(files, trustDomain: nil))?.workloads.map(\.spec.workload.description) ?? []
     }
 
     private func missing(_ view: DomainView, isGroup: Bool) -> Complaint {

@@ -10,7 +10,7 @@ struct HostFigures {
     private let paths: MeshPaths
     /// Nil where none runs; none is started for this.
     private let runner: RunnerClient?
-    let kept: [KeptWorkload]
+    let kept: [ManagedWorkload]
     /// The last end of each instance.
     private(set) var ends: [Slot: HistoryEntry] = [:]
 
@@ -74,7 +74,7 @@ struct HostFigures {
             for host in (try? hosts.all()) ?? [] {
                 text.add(
                     "mesh_host_up", "Whether a host of the domain answers this one.", host.isAlive ? 1 : 0,
-                    ["host": host.sheet.host])
+                    ["host": host.hostStatus.host])
             }
             for work in (try? WaitingWork.all(hosts)) ?? [] {
                 text.add(
@@ -91,7 +91,7 @@ struct HostFigures {
         return text.text
     }
 
-    private func add(_ kept: KeptWorkload, to text: inout MetricLines) {
+    private func add(_ kept: ManagedWorkload, to text: inout MetricLines) {
         let labels: KeyValuePairs = ["workload": "\(kept.workload)", "number": "\(UInt64(kept.number) + 1)"]
         let end = ends[kept.slot]
         // A job that has ended isn't down.

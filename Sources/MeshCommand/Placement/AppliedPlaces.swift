@@ -1,4 +1,4 @@
-// What a wish says of places and of what a host must have, from its config.
+// What a spec says of places and of what a host must have, from its config.
 
 import Applications
 import Glibc
@@ -14,19 +14,19 @@ enum AppliedPlaces {
         return try workloads.map { applied in
             var workload = applied
             let configuration = workload.configuration
-            try AppliedTimes.refuseUnknownZone(of: configuration, in: workload.wish.source)
+            try AppliedTimes.refuseUnknownZone(of: configuration, in: workload.spec.source)
             // Its state is where it runs, and one that begins elsewhere would have yet to hear of it.
-            if configuration.hasState { workload.wish.place.endsFirst = true }
+            if configuration.hasState { workload.spec.place.endsFirst = true }
             if let host {
-                workload.wish.place.conditions.append(
+                workload.spec.place.conditions.append(
                     PlaceSettings.Condition(label: "host", value: host, isWanted: true))
             }
-            workload.wish.volumes = configuration.images.flatMap(\.volumes).compactMap { volume in
+            workload.spec.volumes = configuration.images.flatMap(\.volumes).compactMap { volume in
                 guard case .named(let name) = volume.source else { return nil }
                 return "\(configuration.workload.namespace)/\(name)"
             }
             if configuration.image.name.isEmpty {
-                workload.wish.programs =
+                workload.spec.programs =
                     ([configuration.command] + configuration.programs.filter { !$0.hasImage }.map(\.command))
                     .compactMap(\.first)
             }
@@ -38,9 +38,10 @@ enum AppliedPlaces {
     ///
     /// - Parameter former: the spec that holds so far.
     static func parts(
-        of workload: AppliedWorkload, after former: Wish? = nil, in scope: OrderScope, _ paths: MeshPaths
+        of workload: AppliedWorkload, after former: WorkloadSpec? = nil, in scope: OrderScope,
+        _ paths: MeshPaths
     ) -> [AppliedWorkload] {
-        PublishingDoor(scope: scope, paths: paths)
+        PortPublishing(scope: scope, paths: paths)
             .split(scope == .host ? withOwnFiles(workload, paths) : carrying(workload, paths), after: former)
     }
 
@@ -50,8 +51,8 @@ enum AppliedPlaces {
         var workload = applied
         var room = carriedBytesMaximum / 16
         for kept in applied.compose?.files ?? [] where geteuid() == 0 || kept.owner ?? "0:0" == "0:0" {
-            let place = paths.volumeFolder(kept.name, of: applied.wish.workload.namespace)
-            if let file = file(place, as: kept.name, &room) { workload.wish.files.append(file) }
+            let place = paths.volumeFolder(kept.name, of: applied.spec.workload.namespace)
+            if let file = file(place, as: kept.name, &room) { workload.spec.files.append(file) }
         }
         return workload
     }
@@ -59,27 +60,27 @@ enum AppliedPlaces {
     /// What another host lacks comes along, where it is small; of the rest it is said that it has to be there.
     private static func carrying(_ applied: AppliedWorkload, _ paths: MeshPaths) -> AppliedWorkload {
         var workload = applied
-        workload.wish.paths += workload.configuration.devices.map(\.onHost)
+        workload.spec.paths += workload.configuration.devices.map(\.onHost)
         guard !workload.configuration.images.isEmpty else { return workload }
-        workload.wish.orderImages()
+        workload.spec.orderImages()
         var room = carriedBytesMaximum
-        carry(&workload.configuration.image.volumes, of: &workload.wish, paths, &room)
+        carry(&workload.configuration.image.volumes, of: &workload.spec, paths, &room)
         for index in workload.configuration.programs.indices {
-            carry(&workload.configuration.programs[index].image.volumes, of: &workload.wish, paths, &room)
+            carry(&workload.configuration.programs[index].image.volumes, of: &workload.spec, paths, &room)
         }
         // Only relative paths are seen from there.
         if !workload.configuration.images.flatMap(\.volumes).contains(where: { volume in
             if case .path(let path) = volume.source { !path.hasPrefix("/") } else { false }
         }) {
-            workload.wish.folder = "/"
+            workload.spec.folder = "/"
         }
         return workload
     }
 
     private static func carry(
-        _ volumes: inout [Volume], of wish: inout Wish, _ paths: MeshPaths, _ room: inout Int
+        _ volumes: inout [Volume], of spec: inout WorkloadSpec, _ paths: MeshPaths, _ room: inout Int
     ) {
-        let namespace = wish.workload.namespace
+        let namespace = spec.workload.namespace
         for (index, volume) in volumes.enumerated() {
             switch volume.source {
             case .memory: continue
@@ -90,18 +91,18 @@ enum AppliedPlaces {
                     volume.isReadOnly
                     ? files(place, as: name, &room) : file(place, as: name, &room).map { [$0] }
                 guard let found else { continue }
-                wish.files += found.filter { !wish.files.contains($0) }
-                wish.volumes.removeAll { $0 == "\(namespace)/\(name)" }
+                spec.files += found.filter { !spec.files.contains($0) }
+                spec.volumes.removeAll { $0 == "\(namespace)/\(name)" }
             case .path(let path):
-                let whole = path.hasPrefix("/") ? path : "\(wish.folder)/\(path)"
+                let whole = path.hasPrefix("/") ? path : "\(spec.folder)/\(path)"
                 let name = "file-" + Array(SHA256.hash(Array(whole.utf8)).prefix(8)).hex
                 // What the program may change is changed where it lies.
                 guard volume.isReadOnly, let file = file(whole, as: name, &room) else {
-                    wish.paths.append(whole)
+                    spec.paths.append(whole)
                     continue
                 }
                 volumes[index].source = .named(name)
-                wish.files.append(file)
+                spec.files.append(file)
             }
         }
     }

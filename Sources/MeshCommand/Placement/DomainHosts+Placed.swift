@@ -19,7 +19,7 @@ extension DomainHosts {
     ///
     /// - Parameter home: where it has run last; the first of several that may be equally old.
     func copies(of volumes: [String], home: String, _ list: PlacedList) throws(Complaint) -> VolumeCopies {
-        let former = list.formerHosts.compactMap { try? HostSheet(canonical: $0) }
+        let former = list.formerHosts.compactMap { try? HostStatus(canonical: $0) }
         let users = list.works.filter { work in work.volumes.contains { volumes.contains($0) } }
         let hosts = try all()
         var seen: [String: Int] = [:]

@@ -27,8 +27,8 @@ extension DomainHosts {
         while true {
             let asked = monotonicMilliseconds()
             let view = try view()
-            version = version ?? view.wishes[name]?.version
-            guard view.wishes[name]?.version == version else { return try replaced(name, version) }
+            version = version ?? view.specs[name]?.version
+            guard view.specs[name]?.version == version else { return try replaced(name, version) }
             let progress = view.progress(of: name, in: scope, isChange: isChange)
             if progress.state == .done { return .runs(progress.running) }
             let holdup = try progress.holdup.map { (holdup) throws(Complaint) in try resolved(holdup) }
@@ -76,7 +76,7 @@ extension DomainHosts {
             return .failed("\(what), and \(why)", fix: fix)
         }
         let data =
-            try order(of: name)?.wish?.volumes.isEmpty == false
+            try order(of: name)?.spec?.volumes.isEmpty == false
             ? ", with its volumes as the new one left them" : ""
         return .failed(what + data, fix: "see mesh logs \(name)")
     }
@@ -84,7 +84,7 @@ extension DomainHosts {
     /// Until no living host has an instance of these.
     func waitUntilEnded(_ names: [WorkloadName]) throws(Complaint) {
         while try all().contains(where: { host in
-            host.isAlive && host.sheet.claims.keys.contains { names.contains($0.workload) }
+            host.isAlive && host.hostStatus.claims.keys.contains { names.contains($0.workload) }
         }) {
             usleep(10_000)
         }

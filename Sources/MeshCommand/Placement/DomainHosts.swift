@@ -7,7 +7,7 @@ import SidecarProtocol
 
 struct DomainHosts {
     struct Host {
-        let sheet: HostSheet
+        let hostStatus: HostStatus
         let isAlive: Bool
     }
 
@@ -52,13 +52,13 @@ struct DomainHosts {
     func all() throws(Complaint) -> [Host] {
         guard case .hosts(let hosts) = try ask(.hosts) else { return [] }
         return hosts.compactMap { host in
-            (try? HostSheet(canonical: host.sheet)).map { Host(sheet: $0, isAlive: host.isAlive) }
+            (try? HostStatus(canonical: host.hostStatus)).map { Host(hostStatus: $0, isAlive: host.isAlive) }
         }
     }
 
     /// A placer that knows what this host's does, for questions.
     func view() throws(Complaint) -> HostPlacer {
-        HostPlacer(viewing: try placed(), try all().map { ($0.sheet, $0.isAlive) })
+        HostPlacer(viewing: try placed(), try all().map { ($0.hostStatus, $0.isAlive) })
     }
 
     // MARK: Orders
@@ -76,7 +76,7 @@ struct DomainHosts {
     /// Workloads that some hosts run by an order of a removed host.
     func orphans() throws(Complaint) -> Set<WorkloadName> {
         Set(
-            try all().filter(\.isAlive).flatMap(\.sheet.setbacks).filter { $0.cause == .orphaned }.map(
+            try all().filter(\.isAlive).flatMap(\.hostStatus.setbacks).filter { $0.cause == .orphaned }.map(
                 \.workload))
     }
 
@@ -84,7 +84,7 @@ struct DomainHosts {
     func send(_ subject: PlacementOrder.Subject, fallback: PlacementOrder.Subject? = nil) throws(Complaint) {
         var order = PlacementOrder(domain: key?.bundle.id, issuedAt: KeyFiles.exactNow(), subject: subject)
         let last = StoredOrders.order(order.key, scope, in: runner.paths)
-        order.subject = subject.continuingLease(of: last?.wish)
+        order.subject = subject.continuingLease(of: last?.spec)
         // It follows the last one and that one's fallback, whatever the clocks of the hosts say.
         if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
         let host = ImageHost.ownName(runner.paths)
@@ -92,7 +92,7 @@ struct DomainHosts {
         _ = try ask(.place(try encoded(order)))
         guard let fallback else { return }
         var next = PlacementOrder(domain: order.domain, issuedAt: order.fallbackTime, subject: fallback)
-        next.subject = fallback.continuingLease(of: order.wish)
+        next.subject = fallback.continuingLease(of: order.spec)
         next.origin = host.map { PlacementOrder.Origin(host: $0, after: order) }
         _ = try ask(.placeFormer(try encoded(next)))
     }

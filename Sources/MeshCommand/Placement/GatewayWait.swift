@@ -20,21 +20,22 @@ struct GatewayWait {
     let hosts: DomainHosts
 
     /// Nil once all of its ports listen on every living host. A domain's port on one host's address is that host's to open.
-    func failure(of wish: Wish) throws(Complaint) -> DomainHosts.Outcome? {
-        guard !wish.published.isEmpty, wish.place.count != .number(0) else { return nil }
-        if let failure = try failureHere(of: wish) { return failure }
-        return hosts.scope == .domain ? try failureElsewhere(of: wish) : nil
+    func failure(of spec: WorkloadSpec) throws(Complaint) -> DomainHosts.Outcome? {
+        guard !spec.published.isEmpty, spec.place.count != .number(0) else { return nil }
+        if let failure = try failureHere(of: spec) { return failure }
+        return hosts.scope == .domain ? try failureElsewhere(of: spec) : nil
     }
 
-    private func failureElsewhere(of wish: Wish) throws(Complaint) -> DomainHosts.Outcome? {
+    private func failureElsewhere(of spec: WorkloadSpec) throws(Complaint) -> DomainHosts.Outcome? {
         let (begin, own) = (monotonicMilliseconds(), try hosts.placed().host)
         var refusedSince = begin
         while true {
             let (all, now) = (try hosts.all(), monotonicMilliseconds())
-            let waiting = all.filter { $0.isAlive && $0.sheet.host != own }.lazy.compactMap { host in
-                host.sheet.details.ports.flatMap { state(of: wish, in: $0, on: host.sheet.host) }.map {
-                    (host.sheet, $0)
-                }
+            let waiting = all.filter { $0.isAlive && $0.hostStatus.host != own }.lazy.compactMap { host in
+                host.hostStatus.details.ports.flatMap { state(of: spec, in: $0, on: host.hostStatus.host) }
+                    .map {
+                        (host.hostStatus, $0)
+                    }
             }
             guard let (host, port) = waiting.first else { return nil }
             let isLate = now - begin > GatewayWait.patienceMilliseconds
@@ -57,18 +58,18 @@ struct GatewayWait {
         }
     }
 
-    private func failureHere(of wish: Wish) throws(Complaint) -> DomainHosts.Outcome? {
+    private func failureHere(of spec: WorkloadSpec) throws(Complaint) -> DomainHosts.Outcome? {
         let begin = monotonicMilliseconds()
         var refusedSince = begin
         while true {
             let (rows, now) = (try hosts.runner.list(), monotonicMilliseconds())
             let gateway = rows.first { $0.workload == .gateway }
-            guard let waiting = state(of: wish, in: published(by: gateway), on: "this host") else {
+            guard let waiting = state(of: spec, in: published(by: gateway), on: "this host") else {
                 return nil
             }
             // Its former door or instance may still have the port.
             let isPassing = rows.contains {
-                $0.state == .ending || $0.workload == wish.workload.door && $0.process != 0
+                $0.state == .ending || $0.workload == spec.workload.door && $0.process != 0
             }
             let isLate = now - begin > GatewayWait.patienceMilliseconds
             if case .refused(let what, let fix) = waiting, !isPassing || isLate {
@@ -102,7 +103,7 @@ struct GatewayWait {
     }
 
     /// Its sidecar's list of ports; empty where none answers.
-    private func published(by gateway: KeptWorkload?) -> [GatewayPort] {
+    private func published(by gateway: ManagedWorkload?) -> [GatewayPort] {
         guard let gateway, gateway.state == .running,
             let folder = Instance.folder(ofLauncher: gateway.process, in: hosts.runner.paths),
             case .success(let answer) = AdminClient.ask(
@@ -120,8 +121,8 @@ struct GatewayWait {
     }
 
     /// That of its first port that isn't open; nil where all are.
-    private func state(of wish: Wish, in ports: [GatewayPort], on host: String) -> Port? {
-        wish.gatewayLines.lazy.compactMap { state(of: $0, in: ports, on: host) }.first
+    private func state(of spec: WorkloadSpec, in ports: [GatewayPort], on host: String) -> Port? {
+        spec.gatewayLines.lazy.compactMap { state(of: $0, in: ports, on: host) }.first
     }
 
     private func state(of line: Publication, in ports: [GatewayPort], on host: String) -> Port? {

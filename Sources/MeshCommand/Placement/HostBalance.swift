@@ -5,10 +5,10 @@ import SidecarProtocol
 
 struct HostBalance {
     /// Empty where this host takes no part in placing work.
-    private let statuses: [HostSheet]
+    private let statuses: [HostStatus]
 
     init(_ paths: MeshPaths) {
-        statuses = ((try? DomainHosts.running(paths)?.all()) ?? []).filter(\.isAlive).map(\.sheet)
+        statuses = ((try? DomainHosts.running(paths)?.all()) ?? []).filter(\.isAlive).map(\.hostStatus)
     }
 
     func instances(on host: String) -> Int? { status(of: host)?.instanceCount }
@@ -26,10 +26,10 @@ struct HostBalance {
             .compactMap { $0 }.joined(separator: ", ")
     }
 
-    private func status(of host: String) -> HostSheet? { statuses.first { $0.host == host } }
+    private func status(of host: String) -> HostStatus? { statuses.first { $0.host == host } }
 }
 
-extension HostSheet {
+extension HostStatus {
     /// Without mesh's own.
     var instanceCount: Int { claims.keys.count { $0.workload.namespace != "mesh" } }
 }

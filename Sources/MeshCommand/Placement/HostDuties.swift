@@ -119,7 +119,8 @@ struct Drain: Verb {
 
     /// No other host takes the workloads that this one runs by orders of its own.
     private func withOwnWork(_ answer: Answer, _ hosts: DomainHosts) throws -> Answer {
-        let own = try hosts.all().first { $0.sheet.host == host && $0.isAlive }?.sheet.details.own ?? []
+        let own =
+            try hosts.all().first { $0.hostStatus.host == host && $0.isAlive }?.hostStatus.details.own ?? []
         var answer = answer
         for name in own.sorted() {
             answer.exitCode = 1
@@ -132,10 +133,10 @@ struct Drain: Verb {
     /// By the operator's word nothing runs there any more, whatever it said last.
     private func giveUp() throws -> Answer {
         let hosts = try DomainHosts.needed(options.place)
-        let sheet = try hosts.all().first { $0.sheet.host == host }?.sheet
+        let hostStatus = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
         // One that was given up before may still have some that wait for it.
         if try !hosts.placed().works.contains(where: { $0.home == host }) {
-            _ = try HostDuty.sheet(of: host, hosts)
+            _ = try HostDuty.hostStatus(of: host, hosts)
         }
         guard try !HostDuty.isAlive(host, hosts) else {
             throw Complaint("\(host) isn't off: it answers", fix: "leave --off away")
@@ -147,8 +148,8 @@ struct Drain: Verb {
         if !yes { try lost.refuseMinority(of: try hosts.all(), host) }
         let (begun, failures) = lost.carryOut(hosts)
         let exitCode: Int32 = failures.isEmpty ? 0 : 1
-        if let sheet {
-            try hosts.send(.host(host, duty: PlacementOrder.removedDuty, labels: sheet.labels))
+        if let hostStatus {
+            try hosts.send(.host(host, duty: PlacementOrder.removedDuty, labels: hostStatus.labels))
         }
         let waiting = try WaitingWork.all(hosts).filter { $0.home == host }
         guard !options.json else {
@@ -182,8 +183,8 @@ struct Label: Verb {
 
     func answer() throws -> Answer {
         let hosts = try DomainHosts.needed(options.place)
-        let sheet = try HostDuty.sheet(of: host, hosts)
-        var known = sheet.labels
+        let hostStatus = try HostDuty.hostStatus(of: host, hosts)
+        var known = hostStatus.labels
         for label in labels {
             let parts = label.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(
                 String.init)
@@ -197,7 +198,7 @@ struct Label: Verb {
             }
             known[parts[0]] = parts[1].isEmpty ? nil : parts[1]
         }
-        try hosts.send(.host(sheet.host, duty: sheet.duty.rawValue, labels: known))
+        try hosts.send(.host(hostStatus.host, duty: hostStatus.duty.rawValue, labels: known))
         let text = known.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(separator: " ")
         return options.json
             ? Answer(text: "\(JSON.object(["host": .text(host), "labels": .text(text)]))\n")
@@ -206,28 +207,28 @@ struct Label: Verb {
 }
 
 enum HostDuty {
-    static func sheet(of name: String, _ hosts: DomainHosts) throws -> HostSheet {
+    static func hostStatus(of name: String, _ hosts: DomainHosts) throws -> HostStatus {
         let all = try hosts.all()
-        guard let host = all.first(where: { $0.sheet.host == name }) else {
+        guard let host = all.first(where: { $0.hostStatus.host == name }) else {
             throw Complaint(
                 "no host \"\(name)\" takes part",
-                fix: "there are \(all.map(\.sheet.host).joined(separator: ", "))")
+                fix: "there are \(all.map(\.hostStatus.host).joined(separator: ", "))")
         }
-        return host.sheet
+        return host.hostStatus
     }
 
     /// Until the host itself says so, or doesn't answer.
-    static func set(_ name: String, _ duty: HostSheet.Duty, _ options: ReportOptions) throws -> Answer {
+    static func set(_ name: String, _ duty: HostStatus.Duty, _ options: ReportOptions) throws -> Answer {
         let hosts = try DomainHosts.needed(options.place)
         // One that was given up while it was only cut off takes part again by this order.
-        let former = try hosts.placed().formerHosts.compactMap { try? HostSheet(canonical: $0) }.first {
+        let former = try hosts.placed().formerHosts.compactMap { try? HostStatus(canonical: $0) }.first {
             $0.host == name
         }
         try hosts.send(
-            .host(name, duty: duty.rawValue, labels: try (former ?? sheet(of: name, hosts)).labels))
+            .host(name, duty: duty.rawValue, labels: try (former ?? hostStatus(of: name, hosts)).labels))
         var isDone = false
         for _ in 0..<500 where !isDone {
-            isDone = try hosts.all().contains { $0.sheet.host == name && $0.sheet.duty == duty }
+            isDone = try hosts.all().contains { $0.hostStatus.host == name && $0.hostStatus.duty == duty }
             if !isDone { usleep(10_000) }
         }
         let text = isDone ? duty.rawValue : "doesn't answer, and hears of it once it does"
@@ -240,7 +241,7 @@ enum HostDuty {
     }
 
     static func isAlive(_ name: String, _ hosts: DomainHosts) throws -> Bool {
-        try hosts.all().contains { $0.sheet.host == name && $0.isAlive }
+        try hosts.all().contains { $0.hostStatus.host == name && $0.isAlive }
     }
 
     /// What runs there; of a host that doesn't answer, what runs nowhere else.
@@ -250,11 +251,11 @@ enum HostDuty {
             return claims.filter { hosts.scope == .domain || !IdentityPattern.meshOwn.matches($0) }
         }
         let elsewhere = Set(
-            try hosts.all().filter(\.isAlive).flatMap { $0.sheet.claims.keys.map(\.workload) })
+            try hosts.all().filter(\.isAlive).flatMap { $0.hostStatus.claims.keys.map(\.workload) })
         return claims.filter { !elsewhere.contains($0) && !IdentityPattern.meshOwn.matches($0) }
     }
 
     static func claims(of host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
-        Set(try sheet(of: host, hosts).claims.keys.map(\.workload)).sorted()
+        Set(try hostStatus(of: host, hosts).claims.keys.map(\.workload)).sorted()
     }
 }

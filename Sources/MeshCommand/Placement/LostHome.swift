@@ -22,7 +22,7 @@ struct LostHome {
         _ host: String, empty: [String], accepted: [(age: String, workload: String)], _ hosts: DomainHosts
     ) throws {
         let list = try hosts.placed()
-        let all = try hosts.all().filter { $0.sheet.host != host }
+        let all = try hosts.all().filter { $0.hostStatus.host != host }
         let works = list.works.filter { $0.home == host && !IdentityPattern.meshOwn.matches($0.workload) }
         let typed = try (empty + accepted.map(\.workload)).map { text in
             let name = works.first {
@@ -38,9 +38,9 @@ struct LostHome {
             return name.workload
         }
         for group in try hosts.groups(where: works.contains) {
-            let wish = group.members[0].wish
+            let spec = group.members[0].spec
             guard !group.volumes.isEmpty else {
-                guard let free = try? ExclusiveHome.free(for: wish, all) else { continue }
+                guard let free = try? ExclusiveHome.free(for: spec, all) else { continue }
                 moves.append(Move(group: group, home: free, says: "begins"))
                 continue
             }
@@ -52,7 +52,7 @@ struct LostHome {
             } else if let place = typed.firstIndex(where: { group.workloads.contains($0.description) }) {
                 let age = place < empty.count ? nil : accepted[place - empty.count].age
                 let copy = copies.living(but: host)
-                let (home, says) = try LostHome.decided(wish, age, copies, copy, host, all)
+                let (home, says) = try LostHome.decided(spec, age, copies, copy, host, all)
                 moves.append(Move(group: group, home: home, says: says, held: age == nil ? nil : copy?.held))
             }
         }
@@ -62,20 +62,21 @@ struct LostHome {
     ///
     /// - Parameter age: that it may have; nil where the workload is to begin without data.
     private static func decided(
-        _ wish: Wish, _ age: String?, _ copies: VolumeCopies, _ copy: VolumeCopies.Copy?, _ host: String,
+        _ spec: WorkloadSpec, _ age: String?, _ copies: VolumeCopies, _ copy: VolumeCopies.Copy?,
+        _ host: String,
         _ all: [DomainHosts.Host]
     ) throws -> (home: String, says: String) {
-        let name = wish.workload
+        let name = spec.workload
         guard let age else {
             guard let other = copies.all.first(where: { $0.standing != .off && $0.host != host }) else {
-                return (try ExclusiveHome.free(for: wish, all), "begins with an empty volume")
+                return (try ExclusiveHome.free(for: spec, all), "begins with an empty volume")
             }
             throw Complaint(
                 "\(name) can't begin with an empty volume: \(other.host) has an older copy, which"
                     + " \(copies.wording(of: other))",
                 fix:
                     "use that by --accept-age \(copies.typedAge(of: other)) \(name), or remove it there: mesh volume"
-                    + " remove \(wish.volumes.joined(separator: " "))")
+                    + " remove \(spec.volumes.joined(separator: " "))")
         }
         guard let copy else {
             throw Complaint(

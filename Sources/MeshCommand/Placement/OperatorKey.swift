@@ -72,7 +72,7 @@ struct OperatorKey {
     func mayPlace(_ subject: PlacementOrder.Subject) -> Bool {
         let names = certificate.contents.names
         return switch subject {
-        case .run(let wish, _, _): names.contains { $0.matches(wish.workload) }
+        case .run(let spec, _, _): names.contains { $0.matches(spec.workload) }
         case .remove(let name): names.contains { $0.matches(name) }
         case .host: names.contains(.everything)
         }

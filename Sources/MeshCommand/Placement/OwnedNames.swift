@@ -24,10 +24,10 @@ struct OwnedNames {
             permitted.contains(.meshOwn)
         else { return }
         let key = try OperatorKey.own(paths)?.certificate.contents.names ?? []
-        let wishes = workloads.map(\.wish).filter { wish in !key.contains { $0.matches(wish.workload) } }
-        guard !wishes.isEmpty else { return }
-        try refuseTaken(wishes, place, isTrial: isTrial)
-        let barred = wishes.map(\.workload).filter { name in !permitted.contains { $0.matches(name) } }
+        let specs = workloads.map(\.spec).filter { spec in !key.contains { $0.matches(spec.workload) } }
+        guard !specs.isEmpty else { return }
+        try refuseTaken(specs, place, isTrial: isTrial)
+        let barred = specs.map(\.workload).filter { name in !permitted.contains { $0.matches(name) } }
         guard barred.isEmpty else {
             throw Complaint(
                 "this host wasn't invited to run \(barred.map(\.description).joined(separator: ", ")); nothing was changed",
@@ -37,7 +37,7 @@ struct OwnedNames {
         }
     }
 
-    private static func refuseTaken(_ wishes: [Wish], _ place: PlaceOptions, isTrial: Bool) throws {
+    private static func refuseTaken(_ specs: [WorkloadSpec], _ place: PlaceOptions, isTrial: Bool) throws {
         guard DomainHosts.couldTakePart(place.paths),
             let runner = isTrial ? try RunnerClient.ofKept(place) : try RunnerClient.started(place),
             let hosts = try DomainHosts(runner, begins: !isTrial)
@@ -46,10 +46,10 @@ struct OwnedNames {
         let names = OwnedNames(
             hosts: hosts, list: try hosts.placed(), known: try hosts.all(),
             own: Set(try DomainHosts(own: runner).placed().works.map(\.workload)))
-        let taken = names.list.works.filter { work in wishes.contains { $0.workload == work.workload } }
+        let taken = names.list.works.filter { work in specs.contains { $0.workload == work.workload } }
         guard taken.isEmpty else { throw names.refusal(of: taken) }
         // What runs here already isn't begun by this.
-        let alone = wishes.filter { ExclusiveHome.isNeeded(by: $0) && !names.own.contains($0.workload) }
+        let alone = specs.filter { ExclusiveHome.isNeeded(by: $0) && !names.own.contains($0.workload) }
         if let first = alone.first, try !names.knowsDomain() {
             throw Complaint(
                 "this host doesn't hear enough others of its domain, which may run \(first.workload); that must never"
@@ -66,7 +66,7 @@ struct OwnedNames {
             return nil
         }
         // A status may come ahead of the orders.
-        let claimed = try hosts.all().flatMap { $0.sheet.claims.keys.map(\.workload) }
+        let claimed = try hosts.all().flatMap { $0.hostStatus.claims.keys.map(\.workload) }
         return Set(try hosts.placed().works.map(\.workload) + claimed)
     }
 
@@ -103,8 +103,8 @@ struct OwnedNames {
 
     private func standing(_ work: PlacedList.Work) -> String {
         let places = known.filter { host in
-            host.isAlive && host.sheet.claims.keys.contains { $0.workload == work.workload }
-        }.map(\.sheet.host)
+            host.isAlive && host.hostStatus.claims.keys.contains { $0.workload == work.workload }
+        }.map(\.hostStatus.host)
         if !places.isEmpty { return "runs \(work.workload) on \(places.sorted().joined(separator: ", "))" }
         if !work.isWanted { return "has \(work.workload), which is stopped" }
         return work.home.isEmpty
@@ -115,15 +115,15 @@ struct OwnedNames {
     /// Where it can be changed.
     private func operators(of works: [PlacedList.Work]) -> String {
         let able = known.filter { host in
-            works.allSatisfy { host.sheet.details.mayOperate($0.workload) }
+            works.allSatisfy { host.hostStatus.details.mayOperate($0.workload) }
         }
         let key = "give this host an operator's key: mesh trust operator-key"
         if let host = able.first(where: \.isAlive) {
-            return "apply it on \(host.sheet.host), or \(key)"
+            return "apply it on \(host.hostStatus.host), or \(key)"
         }
         if let wayOut = (try? DomainManagers(hosts.runner.paths))?.wayOut { return wayOut }
         guard let host = able.first else { return "apply it on the host that invited this one, or \(key)" }
-        return "apply it on \(host.sheet.host) once that answers, or \(key)"
+        return "apply it on \(host.hostStatus.host) once that answers, or \(key)"
     }
 
     /// Whether this host would know of it if the domain ran something.

@@ -23,7 +23,7 @@ struct PlacedReasons {
             return
         }
         takeover = try TakeoverReport(group, hosts)
-        let home = try hosts.all().first { $0.sheet.host == group.home }?.sheet
+        let home = try hosts.all().first { $0.hostStatus.host == group.home }?.hostStatus
         lastTakeover = home?.details.record(of: group.volumes[0])?.takeover?.wording(on: group.home)
     }
 

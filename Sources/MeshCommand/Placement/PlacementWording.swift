@@ -132,7 +132,7 @@ extension DomainHosts {
     }
 
     /// Nil for an instance on another host.
-    private func details(of instance: PlacedInstance) throws(Complaint) -> KeptWorkload? {
+    private func details(of instance: PlacedInstance) throws(Complaint) -> ManagedWorkload? {
         guard try placed().host == instance.host else { return nil }
         return try runner.list().first { $0.slot == instance.slot }
     }

@@ -38,8 +38,8 @@ struct Sharing {
                 found += try [name, name.door].compactMap { try own.order(of: $0) }
             }
         }
-        let runs = found.compactMap { order in order.wish.map { (wish: $0, subject: order.subject) } }
-        for run in Need.sorted(runs, by: \.wish) { orders += try shared(run.subject) }
+        let runs = found.compactMap { order in order.spec.map { (spec: $0, subject: order.subject) } }
+        for run in Need.sorted(runs, by: \.spec) { orders += try shared(run.subject) }
     }
 
     /// After an invitation: all that this host runs by its own orders.
@@ -82,33 +82,35 @@ struct Sharing {
 
     /// The labels and the duty that this host was given while it was alone.
     private func shareDuty() throws {
-        guard let status = try own.all().first?.sheet, status.duty != .open || !status.labels.isEmpty,
+        guard let status = try own.all().first?.hostStatus, status.duty != .open || !status.labels.isEmpty,
             domain.key?.mayPlace(.host(host, duty: "", labels: [:])) == true
         else { return }
-        let labels = try domain.all().first { $0.sheet.host == host }?.sheet.labels ?? [:]
+        let labels = try domain.all().first { $0.hostStatus.host == host }?.hostStatus.labels ?? [:]
         try domain.send(
             .host(host, duty: status.duty.rawValue, labels: labels.merging(status.labels) { old, _ in old }))
-        try own.send(.host(host, duty: HostSheet.Duty.open.rawValue, labels: [:]))
+        try own.send(.host(host, duty: HostStatus.Duty.open.rawValue, labels: [:]))
     }
 
     private func shared(
         _ subject: PlacementOrder.Subject
     ) throws -> [(name: WorkloadName, subject: PlacementOrder.Subject)] {
         let paths = domain.runner.paths
-        guard case .run(let wish, let isStopped, let turn) = subject else { return [] }
-        guard let configuration = wish.readConfiguration(trustDomain: TrustFiles.ownDomain(paths)) else {
+        guard case .run(let spec, let isStopped, let turn) = subject else { return [] }
+        guard let configuration = spec.readConfiguration(trustDomain: TrustFiles.ownDomain(paths)) else {
             throw Complaint(
-                "the config of \(wish.workload) can't be read", fix: "end it by mesh rm, and apply it again")
+                "the config of \(spec.workload) can't be read", fix: "end it by mesh rm, and apply it again")
         }
-        let workload = AppliedWorkload(wish: wish, configuration: configuration)
+        let workload = AppliedWorkload(spec: spec, configuration: configuration)
         // A door publishes its ports itself.
         let parts =
-            IdentityPattern.meshOwn.matches(wish.workload)
+            IdentityPattern.meshOwn.matches(spec.workload)
             ? [workload] : AppliedPlaces.parts(of: workload, in: .domain, paths)
         return try parts.map { part in
-            var spec = try part.spec(continuing: part.wish.workload == wish.workload ? wish : nil).salted()
-            if ExclusiveHome.isNeeded(by: spec) { (spec.place.isExclusive, spec.place.home) = (true, host) }
-            return (spec.workload, .run(spec, isStopped: isStopped, turn: turn))
+            var adopted = try part.spec(continuing: part.spec.workload == spec.workload ? spec : nil).salted()
+            if ExclusiveHome.isNeeded(by: adopted) {
+                (adopted.place.isExclusive, adopted.place.home) = (true, host)
+            }
+            return (adopted.workload, .run(adopted, isStopped: isStopped, turn: turn))
         }
     }
 }

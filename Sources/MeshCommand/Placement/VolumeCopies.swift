@@ -32,32 +32,34 @@ struct VolumeCopies {
 
     /// - Parameters:
     ///   - users: workloads that have one of the volumes.
-    ///   - former: the last sheets of hosts that were given up.
+    ///   - former: the last host statuses of hosts that were given up.
     ///   - seen: when each host was last seen, in seconds since 1970.
     init(
-        of volumes: [String], users: Set<WorkloadName>, on hosts: [DomainHosts.Host], former: [HostSheet],
+        of volumes: [String], users: Set<WorkloadName>, on hosts: [DomainHosts.Host], former: [HostStatus],
         seen: [String: Int], home: String, now: Int
     ) {
-        func copy(_ sheet: HostSheet, _ standing: Copy.Standing) -> Copy? {
-            let here = volumes.filter(sheet.volumes.contains)
+        func copy(_ hostStatus: HostStatus, _ standing: Copy.Standing) -> Copy? {
+            let here = volumes.filter(hostStatus.volumes.contains)
             guard !here.isEmpty else { return nil }
-            var times = here.compactMap { sheet.details.volumeTimes[$0].map { Int(clamping: $0) } }
-            let isUsed = sheet.claims.contains { slot, claim in
+            var times = here.compactMap { hostStatus.details.volumeTimes[$0].map { Int(clamping: $0) } }
+            let isUsed = hostStatus.claims.contains { slot, claim in
                 users.contains(slot.workload) && claim.standing != .completed
             }
-            if isUsed, let time = standing == .here ? now : seen[sheet.host] { times.append(time) }
-            let epoch = here.compactMap { sheet.details.record(of: $0)?.epoch }.max()
-            return Copy(host: sheet.host, standing: standing, usedAt: times.max(), epoch: epoch)
+            if isUsed, let time = standing == .here ? now : seen[hostStatus.host] { times.append(time) }
+            let epoch = here.compactMap { hostStatus.details.record(of: $0)?.epoch }.max()
+            return Copy(host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
         }
-        let sheets: [(HostSheet, Copy.Standing)] =
-            hosts.map { ($0.sheet, $0.isAlive ? .here : .silent) } + former.map { ($0, .off) }
-        let live = sheets.compactMap(copy)
+        let hostStatuses: [(HostStatus, Copy.Standing)] =
+            hosts.map { ($0.hostStatus, $0.isAlive ? .here : .silent) } + former.map { ($0, .off) }
+        let live = hostStatuses.compactMap(copy)
         // A copy from before the service had all its volumes can't stand in for them.
-        let needed = volumes.filter { volume in sheets.contains { $0.0.details.record(of: volume) != nil } }
-        let held = sheets.filter { $0.1 != .off }.flatMap { sheet, standing in
-            sheet.details.copies(of: volumes).filter { needed.allSatisfy($0.volumes.contains) }.map {
+        let needed = volumes.filter { volume in
+            hostStatuses.contains { $0.0.details.record(of: volume) != nil }
+        }
+        let held = hostStatuses.filter { $0.1 != .off }.flatMap { hostStatus, standing in
+            hostStatus.details.copies(of: volumes).filter { needed.allSatisfy($0.volumes.contains) }.map {
                 Copy(
-                    host: sheet.host, standing: standing, usedAt: Int($0.time / 1_000), epoch: $0.epoch,
+                    host: hostStatus.host, standing: standing, usedAt: Int($0.time / 1_000), epoch: $0.epoch,
                     held: $0)
             }
         }

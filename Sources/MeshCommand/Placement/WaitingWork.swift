@@ -32,7 +32,7 @@ struct WaitingWork {
         // Who hears nobody knows nothing of what runs.
         guard list.isHeard, !known.isEmpty else { return [] }
         let claims = known.flatMap { host in
-            host.sheet.claims.filter { host.isAlive || $0.value.standing == .completed }.keys
+            host.hostStatus.claims.filter { host.isAlive || $0.value.standing == .completed }.keys
         }
         let running = Set(claims.map(\.workload))
         var waiting: [WaitingWork] = []
@@ -56,10 +56,10 @@ struct WaitingWork {
         guard !works.isEmpty else { return [] }
         let known = try hosts.all()
         return works.compactMap { work in
-            guard known.contains(where: { $0.sheet.host == work.home && $0.isAlive }),
+            guard known.contains(where: { $0.hostStatus.host == work.home && $0.isAlive }),
                 let lease = list.lease(of: work.workload, known), lease.verdict == .noMajority,
                 case let silent = lease.voters.hosts.filter({ voter in
-                    known.contains { $0.sheet.host == voter && !$0.isAlive }
+                    known.contains { $0.hostStatus.host == voter && !$0.isAlive }
                 }),
                 let first = silent.first
             else { return nil }
@@ -82,7 +82,7 @@ struct WaitingWork {
         _ work: PlacedList.Work, _ known: [DomainHosts.Host], _ list: PlacedList, _ hosts: DomainHosts
     ) throws(Complaint) {
         (workload, home) = (work.workload, work.home)
-        let host = known.first { $0.sheet.host == work.home }
+        let host = known.first { $0.hostStatus.host == work.home }
         guard !work.home.isEmpty, host?.isAlive != true else {
             let says = try hosts.opinions(of: work.workload).filter {
                 work.home.isEmpty || $0.host == work.home

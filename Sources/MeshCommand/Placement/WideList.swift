@@ -12,7 +12,7 @@ struct WideList {
     var text: String {
         var workloads = Table(["WORKLOAD", "HOST", "STATE"])
         for (slot, host, claim) in claims where slot.workload.namespace != "mesh" {
-            workloads.add([slot.description, host.sheet.host, WideList.state(claim, host)])
+            workloads.add([slot.description, host.hostStatus.host, WideList.state(claim, host)])
         }
         for work in unclaimed {
             workloads.add([work.workload.description, work.home.isEmpty ? "-" : work.home, "waits"])
@@ -20,12 +20,12 @@ struct WideList {
         for name in stopped { workloads.add([name.description, "-", "stopped"]) }
         var machines = Table(["HOST", "STATE", ">RUNS", ">MEMORY", ">PROCESSORS", "LABELS"])
         for host in hosts {
-            let sheet = host.sheet
+            let hostStatus = host.hostStatus
             machines.add([
-                sheet.host, host.isAlive ? sheet.duty.rawValue : "doesn't answer",
-                "\(sheet.instanceCount)",
-                "\(sheet.capacity.memory >> 20) MiB", "\(sheet.capacity.processors / 1000)",
-                sheet.labels.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(
+                hostStatus.host, host.isAlive ? hostStatus.duty.rawValue : "doesn't answer",
+                "\(hostStatus.instanceCount)",
+                "\(hostStatus.capacity.memory >> 20) MiB", "\(hostStatus.capacity.processors / 1000)",
+                hostStatus.labels.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(
                     separator: " "),
             ])
         }
@@ -45,16 +45,18 @@ struct WideList {
     }
 
     /// Of workloads whose number of instances goes by their work.
-    private var counts: [(WorkloadName, HostSheet.Count)] {
-        hosts.filter(\.isAlive).flatMap(\.sheet.counts).sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+    private var counts: [(WorkloadName, HostStatus.Count)] {
+        hosts.filter(\.isAlive).flatMap(\.hostStatus.counts).sorted { $0.key < $1.key }.map {
+            ($0.key, $0.value)
+        }
     }
 
-    private var claims: [(Slot, DomainHosts.Host, HostSheet.Claim)] {
-        hosts.flatMap { host in host.sheet.claims.map { ($0.key, host, $0.value) } }
-            .sorted { ($0.0, $0.1.sheet.host) < ($1.0, $1.1.sheet.host) }
+    private var claims: [(Slot, DomainHosts.Host, HostStatus.Assignment)] {
+        hosts.flatMap { host in host.hostStatus.claims.map { ($0.key, host, $0.value) } }
+            .sorted { ($0.0, $0.1.hostStatus.host) < ($1.0, $1.1.hostStatus.host) }
     }
 
-    private static func state(_ claim: HostSheet.Claim, _ host: DomainHosts.Host) -> String {
+    private static func state(_ claim: HostStatus.Assignment, _ host: DomainHosts.Host) -> String {
         guard host.isAlive else { return "host doesn't answer" }
         return switch claim.standing {
         case .starting: "starting"
@@ -71,7 +73,7 @@ struct WideList {
                     .object([
                         "workload": .text(slot.workload.description),
                         "instance": .number(Int(slot.number) + 1),
-                        "host": .text(host.sheet.host), "state": .text(WideList.state(claim, host)),
+                        "host": .text(host.hostStatus.host), "state": .text(WideList.state(claim, host)),
                     ])
                 }),
             "waiting": .list(waiting.map(\.json)),
@@ -87,12 +89,12 @@ struct WideList {
             "hosts": .list(
                 hosts.map { host in
                     .object([
-                        "host": .text(host.sheet.host), "answers": .bool(host.isAlive),
-                        "duty": .text(host.sheet.duty.rawValue),
-                        "memory": .number(Int(clamping: host.sheet.capacity.memory)),
-                        "processors_milli": .number(Int(clamping: host.sheet.capacity.processors)),
+                        "host": .text(host.hostStatus.host), "answers": .bool(host.isAlive),
+                        "duty": .text(host.hostStatus.duty.rawValue),
+                        "memory": .number(Int(clamping: host.hostStatus.capacity.memory)),
+                        "processors_milli": .number(Int(clamping: host.hostStatus.capacity.processors)),
                         "labels": .list(
-                            host.sheet.labels.sorted { $0.key < $1.key }.map {
+                            host.hostStatus.labels.sorted { $0.key < $1.key }.map {
                                 .text("\($0.key)=\($0.value)")
                             }),
                     ])

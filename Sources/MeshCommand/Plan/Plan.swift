@@ -39,7 +39,7 @@ struct Plan: Verb {
                     + zones.map { Table.visible("\($0.file ?? ""): refused: \($0.error)") + "\n" }.joined(),
                 exitCode: exitCode)
         }
-        let places = try AppliedPlaces.complete(applied.workloads, on: nil).map(\.wish)
+        let places = try AppliedPlaces.complete(applied.workloads, on: nil).map(\.spec)
         let exclusive = places.filter {
             ExclusiveHome.isNeeded(by: $0) && !($0.place.data.takesOver && !$0.volumes.isEmpty)
         }.map(\.workload.description)
@@ -63,7 +63,7 @@ enum PlanReport {
         applied.workloads.compactMap { workload in
             AppliedTimes.trouble(of: workload.configuration).map {
                 ConfigurationProblem(
-                    file: workload.wish.source, line: 1,
+                    file: workload.spec.source, line: 1,
                     ConfigurationError("\(workload.configuration.workload): \($0.what)", fix: $0.fix))
             }
         }
@@ -82,7 +82,7 @@ enum PlanReport {
         }
         if let manifests = applied.manifests { parts.append(lines(manifests.findings)) }
         let notes = applied.workloads.flatMap { workload in
-            workload.notes.map { "\($0.file ?? workload.wish.source):\($0.line): note: \($0.error)" }
+            workload.notes.map { "\($0.file ?? workload.spec.source):\($0.line): note: \($0.error)" }
         }
         if !notes.isEmpty { parts.append(notes.map { Table.visible($0) + "\n" }.joined()) }
         if !applied.workloads.isEmpty { parts.append(workloads(applied)) }
@@ -194,7 +194,7 @@ enum PlanReport {
                         "stopTimeoutMilliseconds": workload.compose?.patience.map {
                             .number(Int($0.milliseconds))
                         } ?? .null,
-                        "ulimits": .list(workload.wish.preparation.limits.map(limit)),
+                        "ulimits": .list(workload.spec.preparation.limits.map(limit)),
                         "calls": .list(workload.configuration.calls.map { .text($0.target.description) }),
                         "accepts": .list(workload.configuration.accepts.map { .text($0.from.description) }),
                         "egress": .list(workload.configuration.egress.map { .text($0.spelling) }),

@@ -14,7 +14,7 @@ struct RecordSeries {
     let paths: [String]
 
     /// The series of all files, each once.
-    static func all(of files: [KeptRecords]) -> [RecordSeries] {
+    static func all(of files: [StoredRecords]) -> [RecordSeries] {
         var seen: Set<String> = []
         return files.compactMap { file in
             let base = base(of: file.path)

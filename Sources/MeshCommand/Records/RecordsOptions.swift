@@ -13,18 +13,18 @@ struct RecordsOptions: ParsableArguments {
     var folders: [String] = []
 
     /// All of the mesh's, and those that are named, each file once.
-    func files(_ paths: MeshPaths) -> [KeptRecords] {
+    func files(_ paths: MeshPaths) -> [StoredRecords] {
         var seen: Set<String> = []
-        return ([paths.state + "/records"] + folders).flatMap(KeptRecords.all(under:)).filter {
+        return ([paths.state + "/records"] + folders).flatMap(StoredRecords.all(under:)).filter {
             seen.insert($0.path).inserted
         }
     }
 }
 
-extension [KeptRecords] {
+extension [StoredRecords] {
     /// Calls `body` with each whole line of each file, and returns the paths of those that can't be read.
     /// A file that is rotated meanwhile, and so met under two names, is read once.
-    func forEachLine(_ body: (KeptRecords, UnsafeRawBufferPointer) -> Void) -> [String] {
+    func forEachLine(_ body: (StoredRecords, UnsafeRawBufferPointer) -> Void) -> [String] {
         var unread: [String] = []
         var read: Set<FileIdentity> = []
         for file in self {

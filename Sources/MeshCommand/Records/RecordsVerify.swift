@@ -69,7 +69,7 @@ struct RecordsVerify: Verb {
     }
 
     private func series() throws(Complaint) -> [RecordSeries] {
-        let files = KeptRecords.all(in: options.place.paths)
+        let files = StoredRecords.all(in: options.place.paths)
         guard let subject else { return RecordSeries.all(of: files) }
         if let status = FileStatus(subject), !status.isFolder { return [RecordSeries(holding: subject)] }
         let found = RecordSeries.all(of: files.filter { $0.isCalled(subject) })

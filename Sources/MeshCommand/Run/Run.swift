@@ -95,7 +95,7 @@ struct Run: ParsableCommand {
                 else { continue }
                 try applied.compose?.refuse()
                 try ComposeNeeds(paths: paths, isAnew: false).complete([workload], among: applied.workloads)
-                return (configuration, workload.wish.folder)
+                return (configuration, workload.spec.folder)
             }
             guard compose.file.isEmpty else {
                 let names = applied.workloads.compactMap(\.compose?.service)
@@ -109,16 +109,16 @@ struct Run: ParsableCommand {
                 "no compose file here has a service \"\(service)\", and no managed workload has that name",
                 fix: "name the file by -f", exitCode: Exec.ownFailure)
         }
-        let name = try KeptNames.workloads(
+        let name = try ManagedNames.workloads(
             [service], among: StoredOrders.specs(in: runner.paths).mapValues(\.source))[0]
-        guard let wish = StoredOrders.spec(of: name, in: runner.paths),
-            let configuration = wish.readConfiguration()
+        guard let spec = StoredOrders.spec(of: name, in: runner.paths),
+            let configuration = spec.readConfiguration()
         else {
             throw Complaint(
                 "the spec of \(name) can't be read", fix: "apply its file again",
                 exitCode: Exec.ownFailure)
         }
-        return (configuration, wish.folder)
+        return (configuration, spec.folder)
     }
 
     /// With the profiles of the service that is named.

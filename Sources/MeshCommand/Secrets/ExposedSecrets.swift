@@ -14,7 +14,7 @@ enum ExposedSecrets {
         var hasOthers = false
         let lines: [String] = entries(of: paths.ordersFolder(.domain)).sorted().compactMap { key in
             guard key.hasPrefix(PlacementOrder.keyPrefix),
-                let spec = StoredOrders.order(key, .domain, in: paths)?.wish,
+                let spec = StoredOrders.order(key, .domain, in: paths)?.spec,
                 !IdentityPattern.meshOwn.matches(spec.workload)
             else { return nil }
             let found = places(in: spec)
@@ -39,7 +39,7 @@ enum ExposedSecrets {
             + lines.joined() + others
     }
 
-    private static func places(in spec: Wish) -> [String] {
+    private static func places(in spec: WorkloadSpec) -> [String] {
         let (typed, programs) = (spec.typed, spec.typed?.programs ?? [])
         let images: [ImageSettings] = (typed.map { [$0.image] } ?? []) + programs.map(\.image)
         let set: [String] = spec.environment + images.flatMap(\.environment) + programs.flatMap(\.environment)

@@ -25,7 +25,7 @@ enum SealChecks {
         let nodes: [String] = KnownHosts.saved(paths).values.filter { host in
             let isKnown = !host.names.isEmpty || host.name == ImageHost.ownName(paths)
             return isKnown && !host.readsSealedOrders && earlier.names[host.name] == nil
-                && all.contains { $0.sheet.host == host.name }
+                && all.contains { $0.hostStatus.host == host.name }
         }.map(\.name)
         findings += nodes.sorted().map {
             .note(
@@ -53,7 +53,7 @@ enum SealChecks {
 extension EarlierHosts {
     init(_ all: [DomainHosts.Host], _ paths: MeshPaths) {
         self.init(
-            all.map { ($0.sheet, $0.isAlive) }, known: KnownHosts.saved(paths),
+            all.map { ($0.hostStatus, $0.isAlive) }, known: KnownHosts.saved(paths),
             own: ImageHost.ownName(paths) ?? "")
     }
 }

@@ -8,7 +8,7 @@ struct KnownNames {
 
     /// Those that run here, whom they call and are called by, and whoever left records.
     init(_ paths: MeshPaths, _ instances: [Instance]) {
-        var names = Set(KeptRecords.all(in: paths).map(\.workload))
+        var names = Set(StoredRecords.all(in: paths).map(\.workload))
         for instance in instances {
             names.insert(instance.workload)
             for call in instance.report["calls"].list {

@@ -14,33 +14,33 @@ enum AppliedSites {
     static func complete(_ applied: [AppliedWorkload], _ place: PlaceOptions) throws -> [AppliedWorkload] {
         var workloads = applied
         var routes: [SitePlan.Route] = []
-        for (index, workload) in applied.enumerated() where !workload.wish.place.sites.isEmpty {
-            let sites = try workload.wish.place.sites.compactMap { site -> Site? in
+        for (index, workload) in applied.enumerated() where !workload.spec.place.sites.isEmpty {
+            let sites = try workload.spec.place.sites.compactMap { site -> Site? in
                 do { return try completed(site, of: workload, place.paths) } catch {
                     let complaint = Complaint(error)
                     try refuse(workload, "the site \(site.names[0]): \(complaint.what)", fix: complaint.fix)
                     return nil
                 }
             }
-            workloads[index].wish.place.sites = sites
-            routes += sites.map { SitePlan.Route(workload: workload.wish.workload, scope: .host, site: $0) }
+            workloads[index].spec.place.sites = sites
+            routes += sites.map { SitePlan.Route(workload: workload.spec.workload, scope: .host, site: $0) }
         }
         guard !routes.isEmpty else { return workloads }
-        let names = Set(applied.map(\.wish.workload))
+        let names = Set(applied.map(\.spec.workload))
         let standing = try RunnerClient.ofKept(place).map { try SitePlan.standing($0).routes } ?? []
         routes = standing.filter { !names.contains($0.workload) } + routes
         for conflict in SitePlan(routes).conflicts {
-            guard let index = workloads.firstIndex(where: { $0.wish.workload == conflict.workload }) else {
+            guard let index = workloads.firstIndex(where: { $0.spec.workload == conflict.workload }) else {
                 continue
             }
             try refuse(workloads[index], conflict.complaint.what, fix: conflict.complaint.fix)
             // Its order would take the name from the other one, if its own name comes first.
             if !names.contains(conflict.other) {
-                workloads[index].wish.place.sites.removeAll { $0 == conflict.site }
+                workloads[index].spec.place.sites.removeAll { $0 == conflict.site }
             }
         }
         for call in routes.flatMap({ [$0.call, $0.login].compactMap { $0 } }) {
-            guard let index = workloads.firstIndex(where: { $0.wish.workload == call.target }),
+            guard let index = workloads.firstIndex(where: { $0.spec.workload == call.target }),
                 let port = call.port
             else { continue }
             workloads[index].configuration.accept(
@@ -50,7 +50,7 @@ enum AppliedSites {
     }
 
     private static func refuse(_ workload: AppliedWorkload, _ what: String, fix: String) throws {
-        let complaint = Complaint("\(workload.wish.workload): \(what)", fix: fix, exitCode: 2)
+        let complaint = Complaint("\(workload.spec.workload): \(what)", fix: fix, exitCode: 2)
         guard workload.hasIngress else { throw complaint }
         StandardError.write("note: a rule of an Ingress isn't served: \(complaint)\n")
     }
@@ -60,8 +60,8 @@ enum AppliedSites {
     {
         var site = given
         site.port = try site.port ?? port(of: workload, paths)
-        site.passwords = try site.passwords.map { try SitePassword.hashed($0, for: workload.wish.workload) }
-        let source = workload.compose?.file ?? workload.wish.source
+        site.passwords = try site.passwords.map { try SitePassword.hashed($0, for: workload.spec.workload) }
+        let source = workload.compose?.file ?? workload.spec.source
         for (key, path) in site.files where site.contents[key] == nil {
             let folder = source.lastIndex(of: "/").map { source[...$0] } ?? ""
             let bytes = try FileContent.read(path.hasPrefix("/") ? path : folder + path, atMost: 65_537)
@@ -137,12 +137,12 @@ enum AppliedSites {
     // MARK: Waiting
 
     /// Adds a line for each site. A certificate that has failed before is tried again at once.
-    static func report(_ workloads: [AppliedWorkload], _ paths: MeshPaths, _ outcomes: inout KeptOutcomes)
+    static func report(_ workloads: [AppliedWorkload], _ paths: MeshPaths, _ outcomes: inout ManagedOutcomes)
         throws
     {
-        let names = Set(workloads.filter { !$0.wish.place.sites.isEmpty }.map(\.wish.workload))
+        let names = Set(workloads.filter { !$0.spec.place.sites.isEmpty }.map(\.spec.workload))
         guard !names.isEmpty, let runner = try RunnerClient(paths) else { return }
-        let lenient = Set(workloads.filter(\.hasIngress).map(\.wish.workload))
+        let lenient = Set(workloads.filter(\.hasIngress).map(\.spec.workload))
         var report = try SiteReport(runner)
         try report.request(
             report.rows.filter { names.contains($0.route.workload) && $0.state.problem != nil },

@@ -89,10 +89,12 @@ final class SiteAgent {
         store.reload()
         host.status.hasLego = SiteTool.lego.path != nil
         // Nil while the other hosts aren't heard yet.
-        var others: [HostSheet]? = []
+        var others: [HostStatus]? = []
         if !plan.digest(.domain).isEmpty {
             let all = try DomainHosts(runner)?.all() ?? []
-            others = all.isEmpty ? nil : all.filter { $0.isAlive && $0.sheet.host != host.name }.map(\.sheet)
+            others =
+                all.isEmpty
+                ? nil : all.filter { $0.isAlive && $0.hostStatus.host != host.name }.map(\.hostStatus)
         }
         if let others { peers.follow(others) }
         try server.keep(plan, store, runner, at: now)

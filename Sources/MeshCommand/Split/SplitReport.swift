@@ -34,7 +34,7 @@ struct SplitReport {
 
     private mutating func count(since: String, _ paths: MeshPaths) {
         var counts = opened
-        _ = KeptRecords.all(in: paths).forEachLine { _, bytes in
+        _ = StoredRecords.all(in: paths).forEachLine { _, bytes in
             guard let line = RecordLine(bytes), line.isEqual(line.event, "open"),
                 line.text(line.time) >= since,
                 Edge.name(line.text(line.destination)) == name.description,

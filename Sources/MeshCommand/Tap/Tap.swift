@@ -32,7 +32,7 @@ struct TapTurn {
     private let workload: String
     private let paths: MeshPaths
     private let json: Bool
-    private var followers: [String: (file: KeptRecords, follower: RecordFollower)] = [:]
+    private var followers: [String: (file: StoredRecords, follower: RecordFollower)] = [:]
 
     /// Begins at the end of what is there.
     init(workload: String, paths: MeshPaths, json: Bool) throws(Complaint) {
@@ -54,8 +54,8 @@ struct TapTurn {
         }
     }
 
-    private static func files(_ workload: String, _ paths: MeshPaths) -> [KeptRecords] {
-        KeptRecords.all(in: paths).filter { !$0.isRotated && $0.isCalled(workload) }
+    private static func files(_ workload: String, _ paths: MeshPaths) -> [StoredRecords] {
+        StoredRecords.all(in: paths).filter { !$0.isRotated && $0.isCalled(workload) }
     }
 
     /// The lines of what has happened since the last call.

@@ -55,7 +55,7 @@ struct Top: Verb {
             let reports = others.sorted { $0.key < $1.key }.map {
                 (host: String?.some($0.key), report: $0.value)
             }
-            let silent = view.known.map(\.sheet.host).filter {
+            let silent = view.known.map(\.hostStatus.host).filter {
                 others[$0] == .null || others[$0] == nil && view.isLost($0)
             }
             let table =

@@ -31,7 +31,7 @@ enum StandingOrders {
                 continue
             }
             guard let key, !isEnding(key.certificate), key.mayPlace(order.subject),
-                order.wish?.isOutline != true
+                order.spec?.isOutline != true
             else {
                 if !isFormer {
                     left.append(place.split(separator: "/", maxSplits: 1).last.map(String.init) ?? place)
@@ -83,7 +83,7 @@ enum StandingOrders {
 
     private static func isAlive(_ name: String, _ runner: RunnerClient) throws(Complaint) -> Bool {
         guard case .hosts(let hosts) = try runner.ask(.hosts) else { return false }
-        return hosts.contains { $0.isAlive && (try? HostSheet(canonical: $0.sheet))?.host == name }
+        return hosts.contains { $0.isAlive && (try? HostStatus(canonical: $0.hostStatus))?.host == name }
     }
 
     /// The policy in force, by this host's key, where the one that has signed it is ending.

@@ -37,16 +37,16 @@ struct TrustSign: Verb {
                 "\(root.signingKeyFile) isn't a root of \(root.bundleFile)", fix: "restore the directory")
         }
         let bytes = try FileContent.read(request, atMost: Limits.certificateBytesMaximum + 1)
-        if let wish = try? PolicyKeyRequest(canonical: bytes) { return try sign(wish, bundle, key) }
-        let wish: TrustRequest
-        do { wish = try TrustRequest(canonical: bytes) } catch {
+        if let spec = try? PolicyKeyRequest(canonical: bytes) { return try sign(spec, bundle, key) }
+        let spec: TrustRequest
+        do { spec = try TrustRequest(canonical: bytes) } catch {
             throw Complaint(
                 "\(request) isn't a trust request: \(error)", fix: "make it by mesh trust request")
         }
         let now = KeyFiles.now()
         var contents = CertificateContents(
-            kind: .issuer, trustDomain: bundle.trustDomain, subject: .host(wish.host),
-            signingKey: wish.issuerKey, notBefore: now - Limits.certificateBackdating,
+            kind: .issuer, trustDomain: bundle.trustDomain, subject: .host(spec.host),
+            signingKey: spec.issuerKey, notBefore: now - Limits.certificateBackdating,
             notAfter: now + .seconds(days * 86_400), serial: try KeyFiles.serial())
         for name in names {
             contents.names.append(
@@ -61,7 +61,7 @@ struct TrustSign: Verb {
         try KeyFiles.create(out, grant.encoded())
         if json {
             let facts: JSON = .object([
-                "grant": .text(out), "host": .text(wish.host), "key_id": .text(wish.issuerKey.keyID.hex),
+                "grant": .text(out), "host": .text(spec.host), "key_id": .text(spec.issuerKey.keyID.hex),
                 "names": .list(contents.names.map { .text($0.description) }),
             ])
             return Answer(text: "\(facts)\n")
@@ -69,28 +69,28 @@ struct TrustSign: Verb {
         let patterns = contents.names.map(\.description).joined(separator: ", ")
         return Answer(
             text: """
-                \(out) lets host \(wish.host) (key \(wish.issuerKey.keyID.hex)) issue for \(patterns), \(days) days
+                \(out) lets host \(spec.host) (key \(spec.issuerKey.keyID.hex)) issue for \(patterns), \(days) days
                 On that host: mesh trust install \(out)
 
                 """)
     }
 
     private func sign(
-        _ wish: PolicyKeyRequest, _ bundle: TrustBundle, _ root: SigningKeyPair
+        _ spec: PolicyKeyRequest, _ bundle: TrustBundle, _ root: SigningKeyPair
     ) throws -> Answer {
-        guard wish.domain == bundle.id else {
+        guard spec.domain == bundle.id else {
             throw Complaint(
-                "\(request) asks for the domain \(wish.domain), and this root's is \(bundle.id)",
+                "\(request) asks for the domain \(spec.domain), and this root's is \(bundle.id)",
                 fix: "name that domain's directory by --root")
         }
         let patterns = try names.map {
             try IdentityPattern(parsing: $0, namespace: "default", trustDomain: bundle.trustDomain)
         }
         let certificate = try KeyFiles.certify(
-            `operator` ? .placement : .policy, wish.key, of: bundle, by: root, for: patterns,
-            on: wish.host?.keyID, days: days)
+            `operator` ? .placement : .policy, spec.key, of: bundle, by: root, for: patterns,
+            on: spec.host?.keyID, days: days)
         try KeyFiles.create(out, certificate.encoded)
-        let keyID = wish.key.keyID.hex
+        let keyID = spec.key.keyID.hex
         return Answer(
             text: json
                 ? "\(JSON.object(["grant": .text(out), "key_id": .text(keyID)]))\n"

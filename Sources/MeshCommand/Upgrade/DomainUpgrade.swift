@@ -42,16 +42,17 @@ final class DomainUpgrade {
         let members = options.local ? [] : ((try? HostsList.hosts(paths)) ?? []).filter { !$0.isOwn }
         // A runner may just have started anew.
         _ = waitUntil(seconds: 10) {
-            let heard = ((try? DomainHosts.running(paths)?.all()) ?? []).filter(\.isAlive).map(\.sheet.host)
+            let heard = ((try? DomainHosts.running(paths)?.all()) ?? []).filter(\.isAlive).map(
+                \.hostStatus.host)
             return members.allSatisfy { !$0.isHere || heard.contains($0.name) }
         }
         let view = try DomainView(knowing: options, paths)
         if view.includesOwn { hosts = [own] }
         for host in members.map(\.name).sorted() where options.host.map({ $0.lowercased() == host }) ?? true {
-            let known = view.known.first { $0.sheet.host == host }
+            let known = view.known.first { $0.hostStatus.host == host }
             if known?.isAlive == false {
                 notes.append("\(host) is left out, since its runner isn't heard; repeat this once it is back")
-            } else if known?.sheet.details.instances == nil {
+            } else if known?.hostStatus.details.instances == nil {
                 notes.append(
                     "\(host) is left out, since it can't be asked; install the new release there, and type"
                         + " mesh upgrade --local")

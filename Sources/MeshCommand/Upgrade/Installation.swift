@@ -94,9 +94,9 @@ struct Installation {
         }
         let domain = DomainHosts.running(paths)
         let own = ImageHost.ownName(paths)
-        let others = ((try? domain?.all()) ?? []).filter { $0.isAlive && $0.sheet.host != own }
+        let others = ((try? domain?.all()) ?? []).filter { $0.isAlive && $0.hostStatus.host != own }
         let elsewhere = Set(
-            others.flatMap { $0.sheet.claims.filter { $0.value.standing == .ready }.keys }
+            others.flatMap { $0.hostStatus.claims.filter { $0.value.standing == .ready }.keys }
                 .map(\.workload.description))
         for instance in instances where instance.workload != HostSocket.caller {
             let name = "\(instance.workload) (\(instance.label))"

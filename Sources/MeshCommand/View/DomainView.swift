@@ -53,17 +53,17 @@ struct DomainView {
             (self.domain, known, own) = (domain, try domain.all(), list.host)
             shared = Set(
                 list.works.map(\.workload)
-                    + known.filter { $0.sheet.host != own }.flatMap(\.sheet.details.own))
+                    + known.filter { $0.hostStatus.host != own }.flatMap(\.hostStatus.details.own))
         }
         guard let host = options.host?.lowercased() else { return }
         includesOwn = host == ImageHost.ownName(paths)
-        let names = known.map(\.sheet.host).sorted()
+        let names = known.map(\.hostStatus.host).sorted()
         guard includesOwn || names.contains(host) else {
             throw Complaint(
                 "no host \"\(host)\" runs work of this domain",
                 fix: names.isEmpty ? "see mesh hosts" : "use one of: \(names.joined(separator: ", "))")
         }
-        known.removeAll { $0.sheet.host != host }
+        known.removeAll { $0.hostStatus.host != host }
     }
 
     /// Of those that are shared: NAME or NAMESPACE/NAME, also with an instance's number.
@@ -75,7 +75,7 @@ struct DomainView {
     /// - Parameter workloads: empty where the question is about all, or about a name that no host is known to have.
     mutating func choose(for workloads: [WorkloadName]) {
         guard let domain else { return }
-        let others = known.filter { $0.sheet.host != own }
+        let others = known.filter { $0.hostStatus.host != own }
         if known.isEmpty {
             note("this host doesn't hear the others yet, so only its own part is shown; see mesh hosts")
         }
@@ -87,23 +87,25 @@ struct DomainView {
             return note("other hosts aren't asked, since this one has no operator's key\(subject); \(advice)")
         }
         for other in others {
-            if other.sheet.details.instances == nil {
-                let isConcerned = other.sheet.claims.keys.contains {
+            if other.hostStatus.details.instances == nil {
+                let isConcerned = other.hostStatus.claims.keys.contains {
                     workloads.isEmpty || workloads.contains($0.workload)
                 }
                 if isConcerned {
-                    note("\(other.sheet.host) runs an earlier release, and can't be asked; type this there")
+                    note(
+                        "\(other.hostStatus.host) runs an earlier release, and can't be asked; type this there"
+                    )
                 }
             } else if other.isAlive {
-                hosts.append(other.sheet.host)
+                hosts.append(other.hostStatus.host)
             } else {
-                fail(other.sheet.host, .silence)
+                fail(other.hostStatus.host, .silence)
             }
         }
         hosts.sort()
     }
 
-    func isLost(_ host: String) -> Bool { known.contains { $0.sheet.host == host && !$0.isAlive } }
+    func isLost(_ host: String) -> Bool { known.contains { $0.hostStatus.host == host && !$0.isAlive } }
 
     mutating func fail(_ host: String, _ complaint: Complaint) {
         exitCode = 1
@@ -144,8 +146,8 @@ struct DomainView {
     /// - Parameter lasts: hosts that are silent now are called, too, once they are back.
     func call(_ query: HostQuery, lasts: Bool = false) throws -> HostCalls? {
         let silent = known.filter {
-            lasts && exitCode != 0 && !$0.isAlive && $0.sheet.details.instances != nil
-        }.map(\.sheet.host)
+            lasts && exitCode != 0 && !$0.isAlive && $0.hostStatus.details.instances != nil
+        }.map(\.hostStatus.host)
         guard !(hosts + silent).isEmpty else { return nil }
         let calls = try HostCalls(hosts + silent, paths)
         for host in hosts { calls.start(query, at: host) }

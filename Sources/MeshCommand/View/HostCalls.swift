@@ -104,7 +104,7 @@ final class HostCalls {
         if monotonicMilliseconds() > living.at + 500 {
             let all = (try? DomainHosts.running(paths)?.all()) ?? []
             living = (
-                all.isEmpty ? nil : Set(all.filter(\.isAlive).map(\.sheet.host)), monotonicMilliseconds()
+                all.isEmpty ? nil : Set(all.filter(\.isAlive).map(\.hostStatus.host)), monotonicMilliseconds()
             )
         }
         return living.hosts?.contains(host) ?? true

@@ -46,8 +46,8 @@ struct HostReports {
         }
     }
 
-    func records(_ name: String?, among all: [KeptRecords]? = nil) -> [KeptRecords] {
-        (all ?? KeptRecords.all(in: paths)).filter {
+    func records(_ name: String?, among all: [StoredRecords]? = nil) -> [StoredRecords] {
+        (all ?? StoredRecords.all(in: paths)).filter {
             isShown($0.workload, named: name != nil) && name.map($0.isCalled) ?? true
         }
     }
@@ -67,7 +67,7 @@ struct HostReports {
     }
 
     /// The last record of each flow that has ended.
-    private func endedFlows(in files: [KeptRecords], last: Int) -> JSON {
+    private func endedFlows(in files: [StoredRecords], last: Int) -> JSON {
         var found: [JSON] = []
         for file in files where found.count < last {
             found += file.tail(bytes: HostReports.tailBytes).filter {
@@ -79,7 +79,7 @@ struct HostReports {
     }
 
     /// - Parameter files: of records.
-    func edges(in files: [KeptRecords]) throws(Complaint) -> JSON {
+    func edges(in files: [StoredRecords]) throws(Complaint) -> JSON {
         var table = EdgeTable()
         let unread = files.forEachLine { _, line in table.add(line) }
         for (_, flow) in Flow.live(of: try instances(nil)) {
@@ -91,7 +91,7 @@ struct HostReports {
     // MARK: Refusals
 
     private func refusals(of name: String?) throws(Complaint) -> JSON {
-        let (kept, running) = (KeptRecords.all(in: paths), try Instance.all(in: paths))
+        let (kept, running) = (StoredRecords.all(in: paths), try Instance.all(in: paths))
         let (files, instances) = (records(name, among: kept), try instances(name, among: running))
         var refusals = RefusalList()
         for file in files {
@@ -115,7 +115,7 @@ struct HostReports {
 
     private func lastRights(of name: String) -> [JSON] {
         let workloads = Set(
-            KeptRecords.all(in: paths).filter { covers($0.workload) && $0.isCalled(name) }.map(\.workload))
+            StoredRecords.all(in: paths).filter { covers($0.workload) && $0.isCalled(name) }.map(\.workload))
         return workloads.sorted().compactMap { workload in
             (try? FileContent.read(paths.rightsFile(workload), atMost: 1 << 20)).map { .text($0.hex) }
         }

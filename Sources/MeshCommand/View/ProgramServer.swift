@@ -106,7 +106,7 @@ final class ProgramServer {
         for index in outputs.indices { while try pass(index) {} }
         try server.send(ProgramFrame.end.with(numbers: [UInt16(truncatingIfNeeded: status)]))
         // Input that is still on its way would reset the connection before the end is read.
-        server.link.stream.setPatience(seconds: HostLink.silenceSeconds)
+        server.link.stream.setTimeout(seconds: HostLink.silenceSeconds)
         while (try? server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) != nil {}
         _exit(0)
     }

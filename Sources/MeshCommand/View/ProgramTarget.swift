@@ -35,7 +35,7 @@ extension ProgramTarget {
             return
         }
         let number = InstanceName(name).number
-        let places = view.known.filter { $0.sheet.host != view.own }.flatMap { host in
+        let places = view.known.filter { $0.hostStatus.host != view.own }.flatMap { host in
             host.runningSlots.filter { $0.workload == workload && $0.number == number ?? $0.number }.map {
                 (slot: $0, host: host)
             }
@@ -50,7 +50,8 @@ extension ProgramTarget {
         }
         try ProgramTarget.check(place.host, "\(place.slot) runs on", workload, view)
         self.init(
-            host: place.host.sheet.host, workload: workload.description, instance: place.slot.description)
+            host: place.host.hostStatus.host, workload: workload.description, instance: place.slot.description
+        )
     }
 
     /// Nil where this host may run it, and has its data.
@@ -61,39 +62,39 @@ extension ProgramTarget {
             return nil
         }
         func mayRun(_ host: DomainHosts.Host) -> Bool {
-            guard work.home.isEmpty || work.volumes.isEmpty else { return host.sheet.host == work.home }
+            guard work.home.isEmpty || work.volumes.isEmpty else { return host.hostStatus.host == work.home }
             return options.host != nil || host.runningSlots.contains { $0.workload == workload }
-                || work.place.conditions.allSatisfy(host.sheet.meets)
-                    && host.sheet.refusals[workload]?.kind != .obstacle
+                || work.place.conditions.allSatisfy(host.hostStatus.meets)
+                    && host.hostStatus.refusals[workload]?.kind != .obstacle
         }
         func rank(_ host: DomainHosts.Host) -> (Int, Int, String) {
             (
-                host.sheet.host == view.own ? 0 : host.isAlive ? 1 : 2,
+                host.hostStatus.host == view.own ? 0 : host.isAlive ? 1 : 2,
                 host.runningSlots.contains { $0.workload == workload } ? 0 : 1,
-                host.sheet.host
+                host.hostStatus.host
             )
         }
         guard let host = view.known.filter(mayRun).min(by: { rank($0) < rank($1) }),
-            host.sheet.host != view.own
+            host.hostStatus.host != view.own
         else {
             try ProgramTarget.refuse(unless: view, workload.description)
             return nil
         }
         try ProgramTarget.check(
             host,
-            work.home == host.sheet.host ? "the data of \(workload) is on" : "\(workload) has to run on",
+            work.home == host.hostStatus.host ? "the data of \(workload) is on" : "\(workload) has to run on",
             workload, view)
-        self.init(host: host.sheet.host, workload: workload.description, instance: workload.description)
+        self.init(host: host.hostStatus.host, workload: workload.description, instance: workload.description)
     }
 
     private static func check(
         _ host: DomainHosts.Host, _ subject: String, _ workload: WorkloadName, _ view: DomainView
     ) throws(Complaint) {
-        let name = host.sheet.host
+        let name = host.hostStatus.host
         guard host.isAlive else {
             throw Complaint("\(subject) \(name), which doesn't answer", fix: "see mesh ps")
         }
-        guard host.sheet.details.instances != nil else {
+        guard host.hostStatus.details.instances != nil else {
             throw Complaint("\(subject) \(name), which runs an earlier release", fix: "do it on \(name)")
         }
         guard view.domain?.mayOperate(workload) == true else {
@@ -109,15 +110,16 @@ extension ProgramTarget {
         StandardError.write(view.warning)
         guard view.includesOwn else {
             throw Complaint(
-                "\(view.known.first?.sheet.host ?? "that host") doesn't have \(name)", fix: "see mesh ps")
+                "\(view.known.first?.hostStatus.host ?? "that host") doesn't have \(name)", fix: "see mesh ps"
+            )
         }
     }
 }
 
 extension DomainHosts.Host {
     fileprivate var runningSlots: [Slot] {
-        sheet.details.instances?.map { $0.row(at: KeyFiles.now()) }.filter { $0.state == .running }.map(
+        hostStatus.details.instances?.map { $0.row(at: KeyFiles.now()) }.filter { $0.state == .running }.map(
             \.slot)
-            ?? sheet.claims.filter { $0.value.standing != .completed }.map(\.key)
+            ?? hostStatus.claims.filter { $0.value.standing != .completed }.map(\.key)
     }
 }

@@ -13,7 +13,7 @@ final class QueryServer {
     func serve(_ query: HostQuery) throws {
         guard !link.peer.operates.isEmpty else { throw refusal() }
         // The caller may be a pager. A lost caller's connection is reset by the sidecar.
-        link.stream.setPatience(seconds: 0)
+        link.stream.setTimeout(seconds: 0)
         link.stopWatchingPeer()
         let reports = HostReports(paths: paths, covers: covers)
         switch query.kind {

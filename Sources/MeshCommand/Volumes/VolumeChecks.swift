@@ -5,15 +5,15 @@ import SidecarProtocol
 
 enum VolumeChecks {
     static func findings(_ paths: MeshPaths) -> [Finding] {
-        let sheets = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.sheet)
+        let hostStatuses = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
         let own = ImageHost.ownName(paths)
         return ((try? VolumeGroup.known(paths)) ?? []).flatMap { group -> [Finding] in
             let volume = group.volumes[0]
             let record =
                 group.home.isEmpty || group.home == own
                 ? VolumeRecords(paths: paths).record(of: volume)
-                : sheets.first { $0.host == group.home }?.details.record(of: volume)
-            return (group.copies > 1 ? [copies(group, sheets, record?.trouble ?? "")] : [])
+                : hostStatuses.first { $0.host == group.home }?.details.record(of: volume)
+            return (group.copies > 1 ? [copies(group, hostStatuses, record?.trouble ?? "")] : [])
                 + takeover(group, paths)
                 + (group.backupOwner == nil ? [] : [backups(group, record?.backups ?? .init(), paths)])
         }
@@ -27,9 +27,11 @@ enum VolumeChecks {
         return [report.isReady ? .ok("takeover", text) : .note("takeover", text, fix: report.fix)]
     }
 
-    private static func copies(_ group: VolumeGroup, _ sheets: [HostSheet], _ trouble: String) -> Finding {
-        let ages = sheets.flatMap { sheet in
-            sheet.details.copies(of: group.volumes).map { "on \(sheet.host), \($0.age) old" }
+    private static func copies(_ group: VolumeGroup, _ hostStatuses: [HostStatus], _ trouble: String)
+        -> Finding
+    {
+        let ages = hostStatuses.flatMap { hostStatus in
+            hostStatus.details.copies(of: group.volumes).map { "on \(hostStatus.host), \($0.age) old" }
         }
         let text = "\(group.title): " + (ages.isEmpty ? "none yet" : ages.joined(separator: "; "))
         guard ages.count + 1 < group.copies || !trouble.isEmpty else { return .ok("copies", text) }

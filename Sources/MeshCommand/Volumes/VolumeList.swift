@@ -30,8 +30,8 @@ struct VolumeList: Verb {
         // This host's own records are newer than its status.
         let held: [(host: String, record: VolumeRecord)] =
             VolumeRecords(paths: paths).all.map { (own, $0) }
-            + hosts.filter { $0.sheet.host != own }.flatMap { host in
-                host.sheet.details.volumeRecords.map { (host.sheet.host, $0) }
+            + hosts.filter { $0.hostStatus.host != own }.flatMap { host in
+                host.hostStatus.details.volumeRecords.map { (host.hostStatus.host, $0) }
             }
         let rows = try rows(groups, held.map(\.record).filter(\.isCopy), own: own)
         let isWide = hosts.count > 1 || held.contains(where: \.record.isCopy)
@@ -78,8 +78,8 @@ struct VolumeList: Verb {
         }
         for group in groups where group.home != own {
             for volume in group.volumes {
-                let users = group.members.filter { $0.wish.volumes.contains(volume) }.map(
-                    \.wish.workload.description)
+                let users = group.members.filter { $0.spec.volumes.contains(volume) }.map(
+                    \.spec.workload.description)
                 let bytes = copies.first { $0.volumes == [volume] }.map { Int($0.bytes) }
                 rows.append(Row(volume: volume, host: group.home, users: users, bytes: bytes))
             }

@@ -48,11 +48,11 @@ struct KeptVolume {
     }
 
     /// Kept workloads that have it, and whether they run.
-    func users(_ kept: [KeptWorkload], in paths: MeshPaths) -> [KeptWorkload] {
+    func users(_ kept: [ManagedWorkload], in paths: MeshPaths) -> [ManagedWorkload] {
         kept.filter { workload in
             guard workload.workload.namespace == namespace,
-                let wish = Wish.kept(workload.workload, in: paths),
-                let configuration = try? ConfigurationCompiler.compile(wish.configuration, file: wish.source)
+                let spec = WorkloadSpec.kept(workload.workload, in: paths),
+                let configuration = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
                     .configuration
             else { return false }
             return configuration.image.volumes.contains { $0.source == .named(name) }

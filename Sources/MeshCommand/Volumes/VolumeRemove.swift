@@ -60,8 +60,8 @@ struct VolumeRemove: Verb {
         if let group { try SnapshotStore(.own, of: group.volumes, in: paths).remove() }
         var left = ""
         for host in try hosts.all()
-        where host.sheet.details.copies(of: [volume]).contains(where: { $0.source == own }) {
-            let name = host.sheet.host
+        where host.hostStatus.details.copies(of: [volume]).contains(where: { $0.source == own }) {
+            let name = host.hostStatus.host
             if host.isAlive, (try? HostLink(to: name, paths).ask(.drop(volume: volume))) != nil { continue }
             left +=
                 Table.visible("mesh: \(name) keeps its copy; remove it there: mesh volume remove \(volume)")

@@ -20,7 +20,7 @@ struct RefusalList {
     private var found: [Key: ToldRefusal] = [:]
     private var tallies: [Key: [String: Tally]] = [:]
 
-    mutating func add(_ flow: Flow, from file: KeptRecords) {
+    mutating func add(_ flow: Flow, from file: StoredRecords) {
         guard ["denied", "refused", "repeated"].contains(flow.event) else { return }
         var refusal = ToldRefusal(workload: file.workload, record: flow, time: flow.json["time"].text ?? "")
         let key = Key(
@@ -38,7 +38,7 @@ struct RefusalList {
     }
 
     /// Adds the refusals that callers have on record of one callee.
-    mutating func add(callsTo callee: String, from file: KeptRecords, bytes: Int) {
+    mutating func add(callsTo callee: String, from file: StoredRecords, bytes: Int) {
         let name = MeshNames.dashed(callee)
         for flow in file.tail(bytes: bytes) {
             guard let called = ToldRefusal(workload: file.workload, record: flow, time: "").name("dst"),

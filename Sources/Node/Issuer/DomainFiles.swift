@@ -5,7 +5,7 @@
 //   trust/bundle          the trust bundle, as encoded
 //   trust/discovery.key   32 bytes
 //   trust/root.key        32 bytes; a local domain's alone, and the mark of one
-//   trust/manager.key     32 bytes; the root of a host that joined (ManagerKeeper)
+//   trust/manager.key     32 bytes; the root of a host that joined (ManagerRegistrar)
 //   issuer/issuer.key     32 bytes
 //   issuer/issuer.cert    the issuer's certificate, as encoded
 //

@@ -19,7 +19,7 @@ final class IssuerServer: ServerConnectionDelegate {
     private var source: DomainSource
     private var policy: IssuerPolicy
     private var head: IssuedPolicyHead
-    private var hosts: HostKeeper
+    private var hosts: HostRegistrar
     private var socket: ServerSocket?
     /// Who has asked and lives: one watch a process, however often it asks.
     private var processes: [ProcessWatch.Token: Asker] = [:]
@@ -35,7 +35,7 @@ final class IssuerServer: ServerConnectionDelegate {
         self.eventLoop = eventLoop
         file = RightsFile(path: source.paths.issuerRightsFile)
         head = IssuedPolicyHead(paths: source.paths)
-        hosts = HostKeeper(paths: source.paths)
+        hosts = HostRegistrar(paths: source.paths)
         policy = IssuerPolicy(
             ownUserID: geteuid(), isSystem: source.isSystem, leafLifetime: TestSpans.leafLifetime)
     }

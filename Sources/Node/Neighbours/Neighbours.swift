@@ -63,8 +63,8 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     var questions = 0
     var learning = ManagerLearning()
     /// What this host says on the local network.
-    var greeter: GreetingSocket?
-    var greeting: HostGreeting?
+    var greeter: LANDiscoverySocket?
+    var greeting: LANAnnouncement?
     var greetingProblem = ""
     var greetings = Allowance(burst: Limits.greetingsBurst, perSecond: Limits.greetingsPerSecond)
     var neighbourhood = Neighbourhood(chance: .random(in: .min ... .max))
@@ -98,7 +98,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                 self.delegate.handleNeighbour(input)
                 switch input {
                 case .announceHost(let bytes, let chain):
-                    greeting = HostGreeting(announcement: bytes, chain: chain)
+                    greeting = LANAnnouncement(announcement: bytes, chain: chain)
                 case .reachable: internet?.hasten()
                 default: break
                 }

@@ -15,7 +15,7 @@ extension HistoryEntry {
         var details = ["by": user, "command": command]
         switch order.subject {
         case .remove(let workload):
-            guard former?.wish != nil else { return nil }
+            guard former?.spec != nil else { return nil }
             (name, verb) = (workload.description, "removed")
         case .host(let host, let duty, let labels):
             var (before, known) = ("open", [String: String]())
@@ -24,13 +24,13 @@ extension HistoryEntry {
             if !host.isEmpty { details["host"] = host }
             verb = duty == before ? "labelled" : duty == "open" ? "opened" : duty
             if duty == before { changes = labels.map { "\($0.key)=\($0.value)" }.sorted() }
-        case .run(let wish, let isStopped, let turn):
-            (name, verb, details["file"]) = (wish.workload.description, "applied", wish.source)
+        case .run(let spec, let isStopped, let turn):
+            (name, verb, details["file"]) = (spec.workload.description, "applied", spec.source)
             guard case .run(let old, let wasStopped, let last)? = former?.subject else { break }
-            changes = HistoryEntry.changes(from: old, to: wish)
-            if !old.place.home.isEmpty, !wish.place.home.isEmpty, old.place.home != wish.place.home {
-                (kind, verb) = (.move, "moved from \(old.place.home) to \(wish.place.home)")
-                (details["from"], details["to"]) = (old.place.home, wish.place.home)
+            changes = HistoryEntry.changes(from: old, to: spec)
+            if !old.place.home.isEmpty, !spec.place.home.isEmpty, old.place.home != spec.place.home {
+                (kind, verb) = (.move, "moved from \(old.place.home) to \(spec.place.home)")
+                (details["from"], details["to"]) = (old.place.home, spec.place.home)
             } else if isStopped != wasStopped {
                 verb = !isStopped ? "resumed" : order.isPause ? "paused" : "stopped"
             } else if turn != last || !changes.isEmpty {
@@ -46,7 +46,7 @@ extension HistoryEntry {
         self.init(kind, name, text, details: details, at: time)
     }
 
-    private static func changes(from old: Wish, to new: Wish) -> [String] {
+    private static func changes(from old: WorkloadSpec, to new: WorkloadSpec) -> [String] {
         guard let before = old.typed, let after = new.typed else {
             return old.launchVersion == new.launchVersion ? [] : ["its config"]
         }

@@ -13,42 +13,44 @@ package struct SpecDifference: Hashable, Sendable {
     /// - Parameter hasStaleFiles: a secret or config on the disk has another content than the new spec wants. Only that tells
     ///   of a change where the former spec, of an earlier release, has no hash of them.
     package init(
-        from old: Wish, _ oldConfiguration: WorkloadConfiguration, to wish: Wish,
+        from old: WorkloadSpec, _ oldConfiguration: WorkloadConfiguration, to spec: WorkloadSpec,
         _ configuration: WorkloadConfiguration, hasStaleFiles: Bool = false
     ) {
         var (before, after) = (oldConfiguration, configuration)
-        (before.place, after.place) = (old.place, wish.place)
+        (before.place, after.place) = (old.place, spec.place)
         let keys = ConfigurationKey.all.filter { $0.differs(before, after) }
         isLive = keys.contains { $0.change == .live }
         fixed = keys.filter(\.needsStart).map(\.name)
         // Hosts of earlier releases read `names` at the start alone.
-        if old.ownNames(of: before) != wish.ownNames(of: after) { fixed.append("names") }
-        if old.folder != wish.folder { fixed.append("its directory") }
-        if old.writtenEnvironment != wish.writtenEnvironment { fixed.append("its variables") }
-        if wish.images.differs(from: old.images) { fixed.append("its image") }
-        if old.preparation != wish.preparation { fixed.append("its steps before the start") }
-        if wish.hasOtherFiles(than: old) || old.filesMark == nil && hasStaleFiles {
+        if old.ownNames(of: before) != spec.ownNames(of: after) { fixed.append("names") }
+        if old.folder != spec.folder { fixed.append("its directory") }
+        if old.writtenEnvironment != spec.writtenEnvironment { fixed.append("its variables") }
+        if spec.images.differs(from: old.images) { fixed.append("its image") }
+        if old.preparation != spec.preparation { fixed.append("its steps before the start") }
+        if spec.hasOtherFiles(than: old) || old.filesMark == nil && hasStaleFiles {
             fixed.append("its files")
         }
-        if old.schedule.isSet != wish.schedule.isSet { fixed.append("schedule") }
+        if old.schedule.isSet != spec.schedule.isSet { fixed.append("schedule") }
         names = keys.map(\.name)
-        if old.published != wish.published, !names.contains("publish") { names.append("publish") }
-        if old.networks.filter(\.isNamed) != wish.networks.filter(\.isNamed) { names.append("networks") }
-        if old.labels != wish.labels { names.append("labels") }
-        if old.patience != wish.patience { names.append("its stop timeout") }
-        if old.health != wish.health, !names.contains("health") { names.append("health") }
+        if old.published != spec.published, !names.contains("publish") { names.append("publish") }
+        if old.networks.filter(\.isNamed) != spec.networks.filter(\.isNamed) { names.append("networks") }
+        if old.labels != spec.labels { names.append("labels") }
+        if old.patience != spec.patience { names.append("its stop timeout") }
+        if old.health != spec.health, !names.contains("health") { names.append("health") }
     }
 }
 
-extension Wish {
+extension WorkloadSpec {
     /// The variable with a hash of its secrets and configs. Programs of images don't see it.
     package static let filesMarkName = "MESH_FILES_APPLIED"
 
-    fileprivate var filesMark: String? { environment.first { $0.hasPrefix(Wish.filesMarkName + "=") } }
+    fileprivate var filesMark: String? {
+        environment.first { $0.hasPrefix(WorkloadSpec.filesMarkName + "=") }
+    }
 
     /// The variables that its source sets.
     fileprivate var writtenEnvironment: [String] {
-        ownEnvironment.filter { !$0.hasPrefix(Wish.filesMarkName + "=") }
+        ownEnvironment.filter { !$0.hasPrefix(WorkloadSpec.filesMarkName + "=") }
     }
 
     /// All but those of other projects' services in its networks.
@@ -59,7 +61,7 @@ extension Wish {
         }
     }
 
-    fileprivate func hasOtherFiles(than former: Wish) -> Bool {
+    fileprivate func hasOtherFiles(than former: WorkloadSpec) -> Bool {
         if let mark = former.filesMark, mark != filesMark { return true }
         // On one host, earlier releases kept no files in a spec.
         if former.filesMark == nil, filesMark != nil, former.files.isEmpty { return false }

@@ -16,14 +16,15 @@ package struct EarlierHosts: Hashable, Sendable {
     package init() {}
 
     /// - Parameter known: as this host's node has verified them.
-    package init(_ others: [(sheet: HostSheet, isAlive: Bool)], known: [String: KnownHost], own: String) {
+    package init(_ others: [(hostStatus: HostStatus, isAlive: Bool)], known: [String: KnownHost], own: String)
+    {
         hasEarlierNode = known[own]?.readsSealedOrders == false
-        for (sheet, isAlive) in others where sheet.isOfEarlierRelease && sheet.host != own {
-            let proved: [IdentityPattern]? = known[sheet.host].map {
+        for (hostStatus, isAlive) in others where hostStatus.isOfEarlierRelease && hostStatus.host != own {
+            let proved: [IdentityPattern]? = known[hostStatus.host].map {
                 hasEarlierNode ? [.everything] : $0.readsSealedOrders ? [] : $0.names
             }
-            names[sheet.host] = proved ?? []
-            if isAlive { living.insert(sheet.host) }
+            names[hostStatus.host] = proved ?? []
+            if isAlive { living.insert(hostStatus.host) }
         }
     }
 
@@ -47,6 +48,6 @@ package struct EarlierHosts: Hashable, Sendable {
     }
 }
 
-extension HostSheet {
+extension HostStatus {
     package var isOfEarlierRelease: Bool { details.instances == nil }
 }

@@ -12,7 +12,7 @@ extension OrderSealing {
     private static let placeholder = "the reason is sealed"
 
     /// - Parameter owner: the workload that has a volume.
-    package func seal(status: HostSheet, owner: (String) -> WorkloadName?) -> [UInt8] {
+    package func seal(status: HostStatus, owner: (String) -> WorkloadName?) -> [UInt8] {
         var (status, number) = (status, UInt64(0))
         var texts: [WorkloadName?: [CBOR]] = [:]
         status.changePrivateTexts(owner) { name, text in
@@ -28,8 +28,8 @@ extension OrderSealing {
     }
 
     /// Nil where it can't be read.
-    package func open(status bytes: [UInt8]) -> HostSheet? {
-        guard var status = try? HostSheet(canonical: bytes) else { return nil }
+    package func open(status bytes: [UInt8]) -> HostStatus? {
+        guard var status = try? HostStatus(canonical: bytes) else { return nil }
         var (texts, number): ([UInt64: String]?, UInt64) = (nil, 0)
         let noOwner: (String) -> WorkloadName? = { _ in nil }
         status.changePrivateTexts(noOwner) { _, text in
@@ -54,7 +54,7 @@ extension OrderSealing {
     }
 }
 
-extension HostSheet {
+extension HostStatus {
     /// Visits them in the same order on every host.
     fileprivate mutating func changePrivateTexts(
         _ owner: (String) -> WorkloadName?, _ change: (WorkloadName?, inout String) -> Void

@@ -5,7 +5,7 @@
 //     [ outline with its signature, certificate, seal ]     the first two are empty where no operator's key was at hand
 //
 //   The seal holds the whole signed order. A host that can open it follows and keeps that order, as if it had come in plain text.
-//   Other hosts follow the outline (`Wish.outline`), which is enough to place the workload and to open its ports.
+//   Other hosts follow the outline (`WorkloadSpec.outline`), which is enough to place the workload and to open its ports.
 //
 //   So any reader can seal an order anew for a host that has joined, or write it in plain text for one of an earlier release,
 //   and the order stays the same. Readers compare the store with the keys that they know, and take turns by their names: mostly
@@ -119,7 +119,7 @@ package struct OrderSealing {
         doubt(key)
         guard let parts = CBOR.elements(of: value, atLeast: 3), let seal = parts[2].asBytes else {
             stored[key] = PlacementOrder(accepted: value).flatMap { order in
-                order.wish?.isOutline == false ? Stored(issuedAt: order.issuedAt) : nil
+                order.spec?.isOutline == false ? Stored(issuedAt: order.issuedAt) : nil
             }
             return value
         }
@@ -137,8 +137,8 @@ package struct OrderSealing {
 
     /// An order that this host holds, as the store is to have it.
     package mutating func seal(_ bytes: [UInt8], under key: String) -> [UInt8] {
-        guard let order = PlacementOrder(accepted: bytes), let wish = order.wish, !wish.isOutline,
-            !earlier.needPlainText(of: wish.workload)
+        guard let order = PlacementOrder(accepted: bytes), let spec = order.spec, !spec.isOutline,
+            !earlier.needPlainText(of: spec.workload)
         else { return bytes }
         var parts: [CBOR]?
         if let own = signer(of: order, bytes), let signer = own.signer {
@@ -150,13 +150,13 @@ package struct OrderSealing {
                     $0.issuedAt == order.issuedAt && $0.outline?.version == order.version
                 }?.outline?.parts
         }
-        return CBOR.array((parts ?? [.bytes([]), .bytes([])]) + [.bytes(seal(bytes, about: wish.workload))])
+        return CBOR.array((parts ?? [.bytes([]), .bytes([])]) + [.bytes(seal(bytes, about: spec.workload))])
             .encoded()
     }
 
     /// Nobody vouches for the order of a removed host.
     private func signer(of order: PlacementOrder, _ bytes: [UInt8]) -> ReaderKey? {
-        guard let name = order.wish?.workload, trust?.hasEnded(keyOf: bytes) == false else { return nil }
+        guard let name = order.spec?.workload, trust?.hasEnded(keyOf: bytes) == false else { return nil }
         return signers.first { $0.certificate.covers(name) && order.issuedAt < $0.certificate.notAfter }
     }
 
@@ -205,7 +205,7 @@ package struct OrderSealing {
         }
         // Of two different orders `OrderDisputes` chooses.
         guard isWrong || entry.hints != nil && entry.outline == nil, let held,
-            let order = PlacementOrder(accepted: held), order.wish?.isOutline == false,
+            let order = PlacementOrder(accepted: held), order.spec?.isOutline == false,
             entry.issuedAt ?? order.issuedAt == order.issuedAt
         else { return false }
         return isWrong || signer(of: order, held) != nil

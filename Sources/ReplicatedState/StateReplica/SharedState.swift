@@ -33,7 +33,7 @@ package protocol SharedState: ~Copyable, SendableMetatype {
     var answersAwaitDisk: Bool { mutating get }
     var wantsOutcomes: Bool { mutating get }
     /// A sync that takes less is best done where the replica runs: nothing is gained meanwhile.
-    var syncPatience: MonotonicTime.Span { mutating get }
+    var syncTimeout: MonotonicTime.Span { mutating get }
 
     // MARK: Replicas
 
@@ -56,8 +56,8 @@ extension StateReplica: SharedState {
     /// Nobody waits for it.
     package mutating func leavePulses(with give: @escaping (GroupPulse?) -> Void) {}
     package mutating func nextDeadline(at now: Now) -> MonotonicTime? { nextDeadline() }
-    package var syncPatience: MonotonicTime.Span {
-        mutating get { answersAwaitDisk ? Limits.stateSyncPatience : .milliseconds(0) }
+    package var syncTimeout: MonotonicTime.Span {
+        mutating get { answersAwaitDisk ? Limits.stateSyncTimeout : .milliseconds(0) }
     }
 }
 
@@ -69,15 +69,15 @@ extension StrongReplica: SharedState {
     }
     package mutating func leavePulses(with give: @escaping (GroupPulse?) -> Void) { pulseGiven = give }
     /// A leader can go on without its own disk, once others have what it sent.
-    package var syncPatience: MonotonicTime.Span {
+    package var syncTimeout: MonotonicTime.Span {
         mutating get {
             guard isServing else { return .milliseconds(0) }
-            return core?.isLeading == true ? Limits.groupLeaderSyncPatience : Limits.stateSyncPatience
+            return core?.isLeading == true ? Limits.groupLeaderSyncTimeout : Limits.stateSyncTimeout
         }
     }
 }
 
 extension Limits {
-    static let stateSyncPatience = MonotonicTime.Span.milliseconds(4)
-    static let groupLeaderSyncPatience = MonotonicTime.Span(nanoseconds: 500_000)
+    static let stateSyncTimeout = MonotonicTime.Span.milliseconds(4)
+    static let groupLeaderSyncTimeout = MonotonicTime.Span(nanoseconds: 500_000)
 }

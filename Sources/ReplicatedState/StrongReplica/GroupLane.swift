@@ -54,7 +54,7 @@ struct GroupLane {
         guard let message = messages.first else { return nil }
         if sent - taken >= window {
             // Nothing is said of what was lost.
-            guard movedAt + Limits.groupLanePatience <= now else { return nil }
+            guard movedAt + Limits.groupLaneTimeout <= now else { return nil }
             (taken, movedAt, mark) = (sent, now, nil)
         }
         let end = min(message.count, offset + Limits.groupPartBytes)
@@ -128,5 +128,5 @@ extension Limits {
     /// What is on its way to one replica of large messages at most.
     static let groupWindowBytes = 1 << 20
     /// What nobody has acknowledged by then was lost, with a session that broke.
-    static let groupLanePatience = MonotonicTime.Span.seconds(10)
+    static let groupLaneTimeout = MonotonicTime.Span.seconds(10)
 }

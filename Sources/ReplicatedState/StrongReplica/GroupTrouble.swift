@@ -75,7 +75,7 @@ extension StrongReplica {
 
     /// Nobody waits any longer for it to pass.
     private func isLasting(at now: Now) -> Bool {
-        suspicion?.kind == .outdated || suspectedAt + Limits.groupTroublePatience <= now.monotonic
+        suspicion?.kind == .outdated || suspectedAt + Limits.groupTroubleTimeout <= now.monotonic
     }
 
     private func trouble(of core: RaftCore) -> GroupTrouble? {
@@ -163,5 +163,5 @@ extension StrongReplica {
 
 extension Limits {
     /// What is wrong for so long is told at the terminal, and no client waits for what can't come.
-    static let groupTroublePatience = MonotonicTime.Span.seconds(10)
+    static let groupTroubleTimeout = MonotonicTime.Span.seconds(10)
 }

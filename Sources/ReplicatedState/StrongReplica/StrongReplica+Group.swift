@@ -149,7 +149,7 @@ extension StrongReplica {
         // Its state may have been started again behind a session whose end wasn't seen here.
         let isRestarted = lives.updateValue(greeting.life, forKey: greeting.node) != greeting.life
         if greeting.isGuest {
-            self.core?.holdBack(greeting.node, until: now.monotonic + Limits.groupGuestPatience)
+            self.core?.holdBack(greeting.node, until: now.monotonic + Limits.groupGuestTimeout)
         }
         let isNew = peers[place].node == nil || isRestarted
         peers[place].node = greeting.node
@@ -226,7 +226,7 @@ extension StrongReplica {
 
 extension Limits {
     /// A replica that was started beside others, as tools are, votes after this.
-    static let groupGuestPatience = MonotonicTime.Span.seconds(3)
+    static let groupGuestTimeout = MonotonicTime.Span.seconds(3)
     /// Entries that one message of the core gathers, and a piece of an image.
     static let groupBatchBytes = 256 << 10
     /// Some syncs of a quick disk.

@@ -36,19 +36,19 @@ struct DomainWatch {
         let since = awakeSince ?? now
         awakeSince = since
         var view = AlertLedger.View(host: placing.host)
-        view.living[placing.host] = placing.placer.sheet.begun
+        view.living[placing.host] = placing.placer.hostStatus.begun
         var (isComplete, silent) = (true, [String: MonotonicTime]())
-        for sheet in placing.placer.others.sorted(by: { $0.host < $1.host }) {
-            let (host, isHeard) = (sheet.host, placing.reports.beating.contains(sheet.host))
+        for hostStatus in placing.placer.others.sorted(by: { $0.host < $1.host }) {
+            let (host, isHeard) = (hostStatus.host, placing.reports.beating.contains(hostStatus.host))
             isComplete = isComplete && isHeard
             if isHeard, placing.placer.isAlive(host, at: now) {
-                view.living[host] = sheet.begun
-                view.troubles += placing.reports.heard[host]?.troubles ?? troubles(of: sheet, at: now)
+                view.living[host] = hostStatus.begun
+                view.troubles += placing.reports.heard[host]?.troubles ?? troubles(of: hostStatus, at: now)
                 continue
             }
-            (view.silent[host], silent[host]) = (sheet.begun, silentSince[host] ?? now)
-            let loss = DomainWatch.loss(of: sheet)
-            if now - (silent[host] ?? now) >= DomainWatch.patience(with: sheet, isHeard: isHeard) {
+            (view.silent[host], silent[host]) = (hostStatus.begun, silentSince[host] ?? now)
+            let loss = DomainWatch.loss(of: hostStatus)
+            if now - (silent[host] ?? now) >= DomainWatch.patience(with: hostStatus, isHeard: isHeard) {
                 view.troubles.append(loss)
             } else {
                 view.unknown.insert(loss.key)
@@ -65,25 +65,25 @@ struct DomainWatch {
     }
 
     /// A short cut is no loss. A host that has handed its work over, or wasn't heard since this one began, may be booting.
-    private static func patience(with sheet: HostSheet, isHeard: Bool) -> MonotonicTime.Span {
-        sheet.duty == .drained ? Limits.rebootSpan : isHeard ? Limits.lossSpan : Limits.bootSpan
+    private static func patience(with hostStatus: HostStatus, isHeard: Bool) -> MonotonicTime.Span {
+        hostStatus.duty == .drained ? Limits.rebootSpan : isHeard ? Limits.lossSpan : Limits.bootSpan
     }
 
-    private static func loss(of sheet: HostSheet) -> Trouble {
-        let names = Set(sheet.claims.keys.map(\.workload)).filter { !$0.isMeshOwn }.sorted().map(
+    private static func loss(of hostStatus: HostStatus) -> Trouble {
+        let names = Set(hostStatus.claims.keys.map(\.workload)).filter { !$0.isMeshOwn }.sorted().map(
             \.description)
         let work = names.isEmpty ? "it ran no workload" : "it ran \(names.joined(separator: ", "))"
-        return Trouble(.hostLost, on: sheet.host, "it doesn't answer; \(work)")
+        return Trouble(.hostLost, on: hostStatus.host, "it doesn't answer; \(work)")
     }
 
     /// Hosts of earlier releases report no troubles. Their status names a workload that ends again and again, but only between
     /// its runs.
-    private mutating func troubles(of sheet: HostSheet, at now: MonotonicTime) -> [Trouble] {
-        for (name, refusal) in sheet.refusals where refusal.kind == .failing && !name.isMeshOwn {
-            inferred[Trouble(.restarting, "\(name)", on: sheet.host, "ends again and again")] = now
+    private mutating func troubles(of hostStatus: HostStatus, at now: MonotonicTime) -> [Trouble] {
+        for (name, refusal) in hostStatus.refusals where refusal.kind == .failing && !name.isMeshOwn {
+            inferred[Trouble(.restarting, "\(name)", on: hostStatus.host, "ends again and again")] = now
         }
         inferred = inferred.filter { now - $0.value < Limits.calmSpan * 5 }
-        return inferred.keys.filter { $0.host == sheet.host }.sorted { $0.name < $1.name }
+        return inferred.keys.filter { $0.host == hostStatus.host }.sorted { $0.name < $1.name }
     }
 
     /// After a cut a manager's record may come before its heartbeat. Until that comes, the two hosts would take the duties from
@@ -102,12 +102,12 @@ struct DomainWatch {
     /// The troubles of a silent host go on. That of a service of the domain is over only once an instance serves: it may be on
     /// its way to another host, or given up by all.
     private func isUnknown(_ trouble: Trouble, _ view: AlertLedger.View, _ placing: Placing) -> Bool {
-        guard trouble.kind.isOfService, let name = trouble.workload, placing.placer.wishes[name] != nil else {
+        guard trouble.kind.isOfService, let name = trouble.workload, placing.placer.specs[name] != nil else {
             return trouble.kind != .hostLost && view.silent[trouble.host] != nil
         }
-        let isProved = placing.placer.allHosts.contains { sheet in
-            view.living[sheet.host] != nil
-                && sheet.claims.contains {
+        let isProved = placing.placer.allHosts.contains { hostStatus in
+            view.living[hostStatus.host] != nil
+                && hostStatus.claims.contains {
                     $0.key.workload == name && [.ready, .completed].contains($0.value.standing)
                         && !$0.value.isOnTrial
                 }

@@ -80,7 +80,7 @@ struct HostTroubles {
         guard let issuer = Placing.issuerCertificate(paths) else { return [] }
         // A node that has just been started renews its own first.
         if CertificateLife(of: issuer).isAlarming(at: now),
-            placings.contains(where: { !$0.placer.sheet.claims.isEmpty })
+            placings.contains(where: { !$0.placer.hostStatus.claims.isEmpty })
         {
             let text = "it ends at \(issuer.notAfter.rfc3339), and wasn't renewed in time"
             found.append(Trouble(.certificate, "host \(host)", on: host, text))

@@ -40,11 +40,13 @@ struct ServiceTroubles {
     /// - Parameters:
     ///   - entry: as it was before.
     ///   - how: without its output.
-    mutating func ended(_ entry: Keeper.Kept, _ end: ProcessEnd, _ how: String, at now: MonotonicTime) {
+    mutating func ended(
+        _ entry: InstanceManager.Kept, _ end: ProcessEnd, _ how: String, at now: MonotonicTime
+    ) {
         let isClean = end.isClean && entry.endsUnhealthy == nil
-        let restart = entry.wish.restart
+        let restart = entry.spec.restart
         let startsAgain =
-            restart == .always && !entry.wish.schedule.isSet || restart == .onFailure && !isClean
+            restart == .always && !entry.spec.schedule.isSet || restart == .onFailure && !isClean
         guard startsAgain || !isClean && end != .unseen else { return }
         var ran = MonotonicTime.Span.seconds(0)
         if case .running(_, let since) = entry.phase { ran = now - since }
@@ -54,7 +56,7 @@ struct ServiceTroubles {
     }
 
     /// One of an instance's several programs has ended, and is started again.
-    mutating func programEnded(_ entry: Keeper.Kept, _ how: String, at now: MonotonicTime) {
+    mutating func programEnded(_ entry: InstanceManager.Kept, _ how: String, at now: MonotonicTime) {
         begin(.restarting, entry, how, ends[entry.slot.workload].map { now - $0 } ?? .seconds(0), at: now)
         // Its pauses grow, and the launch runs all the time.
         if let calm = watches[entry.slot.workload]?.calm {
@@ -63,7 +65,7 @@ struct ServiceTroubles {
     }
 
     private mutating func begin(
-        _ kind: Trouble.Kind, _ entry: Keeper.Kept, _ how: String, _ ran: MonotonicTime.Span,
+        _ kind: Trouble.Kind, _ entry: InstanceManager.Kept, _ how: String, _ ran: MonotonicTime.Span,
         at now: MonotonicTime
     ) {
         let name = entry.slot.workload
@@ -76,7 +78,7 @@ struct ServiceTroubles {
         watches[name] = watch
     }
 
-    mutating func review(_ keeper: Keeper, at now: MonotonicTime) {
+    mutating func review(_ keeper: InstanceManager, at now: MonotonicTime) {
         var (ill, versions): (Set<WorkloadName>, [WorkloadName: UInt64]) = ([], [:])
         for entry in keeper.kept.values where entry.isWanted && !entry.isPredecessor {
             let (name, health) = (entry.slot.workload, entry.standing?.state)
@@ -96,11 +98,11 @@ struct ServiceTroubles {
     }
 }
 
-extension Keeper.Kept {
+extension InstanceManager.Kept {
     /// It waits for its next try, or its last run has failed and no later one has succeeded.
     fileprivate var isIll: Bool {
         let hasFailed = lastEnd?.isClean == false
-        guard case .idle(let due) = phase else { return wish.schedule.isSet && hasFailed }
+        guard case .idle(let due) = phase else { return spec.schedule.isSet && hasFailed }
         return due == nil ? hasFailed : failures > 0
     }
 }

@@ -26,7 +26,7 @@ extension Runner {
     private func goesOn(_ name: WorkloadName) -> Bool {
         guard !IdentityPattern.meshOwn.matches(name) else { return false }
         guard let placing = own.works[name] == nil ? placing : own else { return false }
-        return placing.goesOn(name) && placing.order(of: name)?.wish?.schedule.isSet == false
+        return placing.goesOn(name) && placing.order(of: name)?.spec?.schedule.isSet == false
     }
 
     private func isServedByOthers(_ slot: Slot) -> Bool {
@@ -37,7 +37,7 @@ extension Runner {
     }
 }
 
-extension Keeper {
+extension InstanceManager {
     /// The stop timeout counts from the program's signal.
     fileprivate mutating func postponeKill(of slot: Slot, by span: MonotonicTime.Span) {
         guard case .ending(let process, let since, let killAt?)? = kept[slot]?.phase else { return }

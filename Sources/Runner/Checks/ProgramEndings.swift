@@ -45,8 +45,8 @@ extension Runner {
     func end(_ program: String, of slot: Slot, _ process: pid_t) {
         // It is being ended already.
         guard !endings.contains(where: { $0.ending.process == process && $0.ending.program == program }),
-            let path = instances.orders(of: process), let wish = keeper.kept[slot]?.wish,
-            let ending = ProgramEnding(program, process, at: path, killAt: Runner.now() + wish.patience)
+            let path = instances.orders(of: process), let spec = keeper.kept[slot]?.spec,
+            let ending = ProgramEnding(program, process, at: path, killAt: Runner.now() + spec.patience)
         else { return }
         log("\(slot) (\(program)) is stopped for a restart")
         watch(ending.connection, as: .ending(ending))

@@ -14,13 +14,13 @@ extension Runner {
     /// Sends the live keys of a spec to an instance's sidecar, where they have changed.
     ///
     /// - Returns: false where only a new start puts them in force.
-    func reload(_ entry: Keeper.Kept, to wish: Wish) -> Bool {
-        guard case .running(let process, _) = entry.phase, var wanted = wish.typed,
-            entry.wish.typed?.liveKeysChanged(in: wanted).isEmpty != true
+    func reload(_ entry: InstanceManager.Kept, to spec: WorkloadSpec) -> Bool {
+        guard case .running(let process, _) = entry.phase, var wanted = spec.typed,
+            entry.spec.typed?.liveKeysChanged(in: wanted).isEmpty != true
         else { return true }
         guard let running = instances.configuration(of: process) else { return false }
         // Its launcher keeps a UDP port for as long as it runs, and the gateway is to have it.
-        if !wish.published.isEmpty,
+        if !spec.published.isEmpty,
             running.publish.contains(where: { $0.port.protocol == .udp && $0.callee == nil })
         {
             return false

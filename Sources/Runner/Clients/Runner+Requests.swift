@@ -11,11 +11,11 @@ extension Runner {
             switch request {
             case .list: return .list(reports())
             case .keep(let bytes, let restarts):
-                guard let wish = try? Wish(canonical: bytes) else {
+                guard let spec = try? WorkloadSpec(canonical: bytes) else {
                     throw RunnerFailure(
                         "the spec is of another version", fix: "install mesh and mesh-runner together")
                 }
-                try keep(wish, restarts: restarts)
+                try keep(spec, restarts: restarts)
             case .forget(let name): try order(.remove(name))
             case .restart(let slot):
                 guard keeper.kept[slot]?.isWanted == true else {
@@ -57,13 +57,13 @@ extension Runner {
     /// Runs one of mesh's own workloads on this host.
     ///
     /// - Parameter restarts: a program that runs by an earlier spec is started anew; else it takes this one over.
-    func keep(_ wish: Wish, restarts: Bool) throws(RunnerFailure) {
-        var (wish, turn) = (wish, UInt64(0))
-        if case .run(let former, _, let last)? = own.order(of: wish.workload)?.subject {
-            wish.statedLaunchVersion = former.launchVersion
+    func keep(_ spec: WorkloadSpec, restarts: Bool) throws(RunnerFailure) {
+        var (spec, turn) = (spec, UInt64(0))
+        if case .run(let former, _, let last)? = own.order(of: spec.workload)?.subject {
+            spec.statedLaunchVersion = former.launchVersion
             turn = restarts ? last + 1 : last
         }
-        try order(.run(wish, isStopped: false, turn: turn))
+        try order(.run(spec, isStopped: false, turn: turn))
     }
 
     private func order(_ subject: PlacementOrder.Subject) throws(RunnerFailure) {
@@ -71,28 +71,28 @@ extension Runner {
     }
 
     private func accept(_ bytes: [UInt8], _ placing: Placing) throws(RunnerFailure) {
-        if placing.scope == .host, let wish = (try? PlacementOrder(unsigned: bytes))?.wish {
-            try refuseExcess(wish)
+        if placing.scope == .host, let spec = (try? PlacementOrder(unsigned: bytes))?.spec {
+            try refuseExcess(spec)
         }
-        let isFirst = PlacementOrder(accepted: bytes)?.wish.map { placing.works[$0.workload] == nil } == true
+        let isFirst = PlacementOrder(accepted: bytes)?.spec.map { placing.works[$0.workload] == nil } == true
         let order = try acceptRecording(bytes, placing)
-        if placing.scope == .domain, isFirst, let wish = order.wish { handOver(wish) }
+        if placing.scope == .domain, isFirst, let spec = order.spec { handOver(spec) }
         settle()
-        guard placing.scope == .host, case .run(let wish, false, _) = order.subject, !wish.schedule.isSet
+        guard placing.scope == .host, case .run(let spec, false, _) = order.subject, !spec.schedule.isSet
         else { return }
         // Applied again, a program that has ended is started at once.
-        for entry in keeper.instances(of: wish.workload)
+        for entry in keeper.instances(of: spec.workload)
         where entry.isWanted && entry.phase.process == nil && entry.placement.scope == .host
-            && entry.placement.version == own.works[wish.workload]?.version
+            && entry.placement.version == own.works[spec.workload]?.version
         {
             carryOut(keeper.restart(entry.slot, at: Runner.now()))
         }
     }
 
-    private func refuseExcess(_ wish: Wish) throws(RunnerFailure) {
-        let count = if case .number(let number) = wish.place.count { Int(clamping: number) } else { 1 }
+    private func refuseExcess(_ spec: WorkloadSpec) throws(RunnerFailure) {
+        let count = if case .number(let number) = spec.place.count { Int(clamping: number) } else { 1 }
         guard
-            keeper.kept.keys.count(where: { $0.workload != wish.workload }) + count
+            keeper.kept.keys.count(where: { $0.workload != spec.workload }) + count
                 > Limits.keptWorkloadsMaximum
         else { return }
         throw RunnerFailure(
@@ -100,15 +100,15 @@ extension Runner {
     }
 
     /// An operator of this host has made one of its own workloads the domain's. The instances go on.
-    private func handOver(_ wish: Wish) {
-        guard own.order(of: wish.workload)?.wish?.launchVersion == wish.launchVersion else { return }
-        for entry in keeper.instances(of: wish.workload) where entry.placement.scope == .host {
+    private func handOver(_ spec: WorkloadSpec) {
+        guard own.order(of: spec.workload)?.spec?.launchVersion == spec.launchVersion else { return }
+        for entry in keeper.instances(of: spec.workload) where entry.placement.scope == .host {
             var placement = entry.placement
             placement.scope = .domain
-            try? files.at(entry.slot.number).save(entry.wish, isWanted: entry.isWanted, by: placement)
-            carryOut(keeper.update(entry.slot, to: entry.wish, by: placement, at: Runner.now()))
+            try? files.at(entry.slot.number).save(entry.spec, isWanted: entry.isWanted, by: placement)
+            carryOut(keeper.update(entry.slot, to: entry.spec, by: placement, at: Runner.now()))
         }
-        own.release(wish.workload)
+        own.release(spec.workload)
     }
 
     // MARK: The domain
@@ -126,11 +126,11 @@ extension Runner {
             memory: 64MiB
 
             """
-        var wish = Wish(
+        var spec = WorkloadSpec(
             workload: WorkloadName.domainStore, configuration: Array(configuration.utf8), source: "mesh",
             folder: "/")
-        wish.keepsLog = true
-        try keep(wish, restarts: true)
+        spec.keepsLog = true
+        try keep(spec, restarts: true)
         placing = domain
     }
 

@@ -7,17 +7,17 @@ import SidecarProtocol
 
 enum CompiledFile {
     /// Best effort: without it mesh-launch calls `mesh config compile`.
-    static func keep(_ wish: Wish, _ files: KeptFiles) {
-        let file = files.configuration(wish.workload)
-        for name in OwnFile.list(files.folder(wish.workload)) where name.hasPrefix("config.yaml.") {
-            unlink("\(files.folder(wish.workload))/\(name)")
+    static func keep(_ spec: WorkloadSpec, _ files: ManagedFiles) {
+        let file = files.configuration(spec.workload)
+        for name in OwnFile.list(files.folder(spec.workload)) where name.hasPrefix("config.yaml.") {
+            unlink("\(files.folder(spec.workload))/\(name)")
         }
-        guard wish.typed?.workload == wish.workload else {
+        guard spec.typed?.workload == spec.workload else {
             return
         }
         let bundle =
             OwnFile.read(files.paths.withDomain.trustBundleFile, atMost: Limits.trustBundleBytesMaximum) ?? []
-        let kept = files.paths.compiledFile(wish.configuration, in: bundle)
-        try? OwnFile.replace(MeshPaths.compiledFile(kept, beside: file), wish.compiled, isSynced: false)
+        let kept = files.paths.compiledFile(spec.configuration, in: bundle)
+        try? OwnFile.replace(MeshPaths.compiledFile(kept, beside: file), spec.compiled, isSynced: false)
     }
 }

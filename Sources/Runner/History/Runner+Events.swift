@@ -22,12 +22,12 @@ extension Runner {
     }
 
     /// Before the keeper hears of it.
-    func recordStart(of entry: Keeper.Kept) {
+    func recordStart(of entry: InstanceManager.Kept) {
         guard !entry.slot.workload.isMeshOwn else { return }
         let text =
-            entry.wish.schedule.isSet && !entry.runsAgain
+            entry.spec.schedule.isSet && !entry.runsAgain
             ? "started by its schedule" : entry.failures > 0 ? "started again" : "started"
-        let image = entry.wish.imageNames.first.map { "\($0)" }
+        let image = entry.spec.imageNames.first.map { "\($0)" }
         record(.start, entry.slot, text, details: image.map { ["image": $0] } ?? [:])
     }
 
@@ -75,7 +75,7 @@ extension Runner {
     }
 
     /// Tells the entry for an instance's end why it was asked to end.
-    func explainEnd(of entry: Keeper.Kept?, _ reason: String) {
+    func explainEnd(of entry: InstanceManager.Kept?, _ reason: String) {
         guard let entry, case .running(let process, _) = entry.phase else { return }
         history.reasons[process] = reason
     }
@@ -84,7 +84,7 @@ extension Runner {
     func recordArrival(of slot: Slot, _ placing: Placing, at now: MonotonicTime) {
         let placer = placing.placer
         let holders = placer.others.filter { $0.claims[slot] != nil }
-        guard !slot.workload.isMeshOwn, placer.wishes[slot.workload]?.place.count != .eachHost,
+        guard !slot.workload.isMeshOwn, placer.specs[slot.workload]?.place.count != .eachHost,
             placing.works[slot.workload]?.home.isEmpty == true,
             let former = holders.max(by: { $0.claims[slot]?.epoch ?? 0 < $1.claims[slot]?.epoch ?? 0 })
         else { return }
@@ -125,7 +125,7 @@ extension Runner {
             }
             return order
         } catch {
-            if let name = given?.wish?.workload {
+            if let name = given?.spec?.workload {
                 record(.refusal, Slot(name), "an order by \(author.user) was refused: \(error.what)")
             }
             throw error

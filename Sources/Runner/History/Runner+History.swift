@@ -19,7 +19,7 @@ struct HistoryState {
     /// The recorded ends of each of a launch's several programs.
     fileprivate var programEnds: [pid_t: [String: UInt64]] = [:]
     fileprivate var setbacks: Set<Setback> = []
-    fileprivate var refusals: [WorkloadName: HostSheet.Refusal] = [:]
+    fileprivate var refusals: [WorkloadName: HostStatus.Refusal] = [:]
     /// Hosts whose loss this one has recorded.
     fileprivate var lost: Set<String> = []
     fileprivate var readers: [X25519PublicKey] = []
@@ -211,9 +211,9 @@ extension Runner {
 
     /// A host's lack of something is an event only where no other host takes the workload.
     private func recordRefusals() {
-        var all: [WorkloadName: HostSheet.Refusal] = [:]
+        var all: [WorkloadName: HostStatus.Refusal] = [:]
         for placing in [own, placing].compactMap({ $0 }) {
-            for (name, refusal) in placing.placer.sheet.refusals
+            for (name, refusal) in placing.placer.hostStatus.refusals
             where !name.isMeshOwn && refusal.kind != .failing {
                 let isKnown = history.refusals[name] == refusal
                 guard

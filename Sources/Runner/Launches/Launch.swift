@@ -7,7 +7,7 @@ import SidecarProtocol
 import SystemIO
 
 struct Launch {
-    let files: KeptFiles
+    let files: ManagedFiles
     /// mesh-launch itself.
     let program: String
     /// What the runner found in its own environment, and the launch is to have.
@@ -19,46 +19,47 @@ struct Launch {
     ///   - isPlaced: whether another host's order is behind it, which permits this name alone.
     ///   - hasOthers: whether further instances run here, maybe by another version while they change.
     /// - Returns: the process that becomes mesh-launch.
-    func start(_ wish: Wish, isPlaced: Bool, hasOthers: Bool = false) throws(RunnerFailure) -> pid_t {
-        let name = wish.workload
-        try files.saveConfiguration(wish)
+    func start(_ spec: WorkloadSpec, isPlaced: Bool, hasOthers: Bool = false) throws(RunnerFailure) -> pid_t {
+        let name = spec.workload
+        try files.saveConfiguration(spec)
         let output = Output.open(in: files.folder(name))
         guard output >= 0 else { throw RunnerFailure("can't write its output", code: errno) }
         defer { close(output) }
         let logged =
-            (wish.keepsLog ? ["--log", "file"] : []) + (isPlaced ? ["--name", "\(name)"] : [])
+            (spec.keepsLog ? ["--log", "file"] : []) + (isPlaced ? ["--name", "\(name)"] : [])
             + (hasOthers ? ["--join"] : [])
         let arguments = CStrings(
             [program, "--config", files.configuration(name), "--keep-changes"] + logged)
         let number = "\(MeshPaths.instanceNumberName)=\(instanceNumber(of: name))"
-        let range = wish.hasPrivateAddresses ? [] : ["\(LaunchRanges.variable)=\(LaunchRanges.earlier)"]
+        let range = spec.hasPrivateAddresses ? [] : ["\(LaunchRanges.variable)=\(LaunchRanges.earlier)"]
         let variables = CStrings(
-            Launch.merged([range, environment, wish.surroundings, wish.environment, [number]]))
+            Launch.merged([range, environment, spec.surroundings, spec.environment, [number]]))
         defer {
             arguments.free()
             variables.free()
         }
         let child = mesh_fork()
         guard child >= 0 else { throw RunnerFailure("can't start mesh-launch", code: errno) }
-        if child == 0 { become(wish, output, arguments, variables) }
+        if child == 0 { become(spec, output, arguments, variables) }
         return child
     }
 
-    private func become(_ wish: Wish, _ output: Int32, _ arguments: CStrings, _ variables: CStrings) -> Never
+    private func become(_ spec: WorkloadSpec, _ output: Int32, _ arguments: CStrings, _ variables: CStrings)
+        -> Never
     {
         setsid()
         dup2(open("/dev/null", O_RDONLY), 0)
         dup2(output, 1)
         dup2(output, 2)
-        guard let record = LaunchRecord(of: getpid()), record.write(to: files.launch(wish.workload)) else {
+        guard let record = LaunchRecord(of: getpid()), record.write(to: files.launch(spec.workload)) else {
             Launch.give("can't note its process: \(String(cString: strerror(errno)))")
         }
         _ = mesh_close_range(3, .max)
-        guard chdir(wish.folder) == 0 else {
-            Launch.give("can't begin in the directory \(wish.folder): \(String(cString: strerror(errno)))")
+        guard chdir(spec.folder) == 0 else {
+            Launch.give("can't begin in the directory \(spec.folder): \(String(cString: strerror(errno)))")
         }
         do throws(RunnerFailure) {
-            try Preparing(preparation: wish.preparation, variables: variables).run()
+            try Preparing(preparation: spec.preparation, variables: variables).run()
         } catch { Launch.give(error.description) }
         var none = sigset_t()
         sigemptyset(&none)

@@ -1,5 +1,5 @@
 // What launches have of their runner's environment: by which mesh's folders are found, and who its user is. All else
-// comes with each wish, so that nothing depends on who happened to start the runner.
+// comes with each spec, so that nothing depends on who happened to start the runner.
 
 import CLinuxShims
 import Glibc

@@ -17,7 +17,7 @@ enum Output {
     }
 
     /// What was said last, which may be why a program has ended: by itself, or by its mesh-launch.
-    static func lastWords(of name: WorkloadName, _ files: KeptFiles) -> String {
+    static func lastWords(of name: WorkloadName, _ files: ManagedFiles) -> String {
         // Each of several instances writes to the first log that was free. That of an ended one closes with mesh's line.
         let folder = files.paths.outputFolder(name)
         let logs = OwnFile.list(folder).filter { Int($0) != nil }.map {

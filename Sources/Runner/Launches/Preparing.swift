@@ -1,4 +1,4 @@
-// What a wish wants done before mesh-launch begins: folders, programs that run to their end, limits.
+// What a spec wants done before mesh-launch begins: folders, programs that run to their end, limits.
 
 import CLinuxShims
 import Glibc

@@ -1,4 +1,4 @@
-// A changed single instance starts beside its predecessor on this host, unless two must not run (`Keeper+Predecessors`).
+// A changed single instance starts beside its predecessor on this host, unless two must not run (`InstanceManager+Predecessors`).
 
 import Glibc
 import Placement
@@ -10,7 +10,7 @@ extension Runner {
     ///
     /// - Returns: true where that version was the predecessor's, which has the slot again.
     func makeWay(
-        in slot: Slot, for wish: Wish, by placement: Keeper.Placement, _ placing: Placing,
+        in slot: Slot, for spec: WorkloadSpec, by placement: InstanceManager.Placement, _ placing: Placing,
         at now: MonotonicTime
     ) throws(RunnerFailure) -> Bool {
         guard slot.number == 0, let entry = keeper.kept[slot], entry.placement.scope == placement.scope,
@@ -18,7 +18,7 @@ extension Runner {
         else { return false }
         guard let predecessor = keeper.predecessor(of: slot.workload) else {
             if entry.isRunning, entry.isReady, entry.standing?.state != .unhealthy,
-                placing.placer.hasRoomBeside(slot.workload), mayRun(wish, beside: entry.wish),
+                placing.placer.hasRoomBeside(slot.workload), mayRun(spec, beside: entry.spec),
                 move(slot, to: spare)
             {
                 log("\(slot) serves on while its next version starts")
@@ -26,18 +26,18 @@ extension Runner {
             return false
         }
         guard predecessor.placement.version == placement.version else {
-            if !mayRun(wish, beside: predecessor.wish) { end(predecessor, isStop: false, at: now) }
+            if !mayRun(spec, beside: predecessor.spec) { end(predecessor, isStop: false, at: now) }
             return false
         }
         guard move(slot, to: spare), let failed = keeper.kept[spare] else { return false }
         end(failed, isStop: false, at: now)
         guard move(predecessor.slot, to: slot) else { return false }
-        try store(wish, as: slot.number, by: placement)
-        carryOut(keeper.update(slot, to: wish, by: placement, at: now))
+        try store(spec, as: slot.number, by: placement)
+        carryOut(keeper.update(slot, to: spec, by: placement, at: now))
         return true
     }
 
-    private func mayRun(_ new: Wish, beside old: Wish) -> Bool {
+    private func mayRun(_ new: WorkloadSpec, beside old: WorkloadSpec) -> Bool {
         let paths = files.paths
         guard [old, new].allSatisfy({ $0.mayRunTwice && !$0.writesVolumes(paths) }) else { return false }
         // A program of the host may have any of its files to itself, which only its config can rule out.
@@ -63,7 +63,7 @@ extension Runner {
     }
 }
 
-extension Wish {
+extension WorkloadSpec {
     /// Whether its config lets two instances share a host for a moment.
     fileprivate var mayRunTwice: Bool {
         guard let typed, !IdentityPattern.meshOwn.matches(workload) else { return false }

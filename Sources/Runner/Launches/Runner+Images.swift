@@ -17,19 +17,19 @@ extension Runner {
     /// - Parameter changed: workloads with new orders.
     func noteMissingImages(of changed: Set<WorkloadName>, _ placing: Placing) {
         for name in changed.union(placing.facts.unprepared) {
-            let wish = placing.order(of: name)?.wish
+            let spec = placing.order(of: name)?.spec
             let isReplacing = keeper.instances(of: name).contains { entry in
                 entry.isRunning && entry.placement.scope == .domain
-                    && entry.wish.launchVersion != wish?.launchVersion
+                    && entry.spec.launchVersion != spec?.launchVersion
             }
-            let isMissing = isReplacing && wish.map { !missingImages(of: $0).isEmpty } == true
+            let isMissing = isReplacing && spec.map { !missingImages(of: $0).isEmpty } == true
             guard isMissing != placing.facts.unprepared.contains(name) else { continue }
             if isMissing {
                 placing.facts.unprepared.insert(name)
             } else {
                 placing.facts.unprepared.remove(name)
             }
-            if !isMissing, let wish { placing.facts.obstacles[name] = placing.obstacle(to: wish) }
+            if !isMissing, let spec { placing.facts.obstacles[name] = placing.obstacle(to: spec) }
             placing.isOutdated = true
         }
         fetches = fetches.filter { $0.value.process != nil || placing.facts.unprepared.contains($0.key) }
@@ -43,13 +43,13 @@ extension Runner {
                     name, because: "its image can't be fetched; see \(files.paths.runnerLog) there")
             }
             // Another host begins the new version, and fetches it itself.
-            let isLeaving = placing.placer.sheet.claims[Slot(name)]?.standing == .leaving
-            guard fetch.process == nil, fetch.due <= now, let wish = placing.order(of: name)?.wish else {
+            let isLeaving = placing.placer.hostStatus.claims[Slot(name)]?.standing == .leaving
+            guard fetch.process == nil, fetch.due <= now, let spec = placing.order(of: name)?.spec else {
                 continue
             }
-            let words = ["image", "pull"] + missingImages(of: wish)
+            let words = ["image", "pull"] + missingImages(of: spec)
             if !isLeaving,
-                let process = launch.run(mesh: words, with: wish.surroundings + wish.orderedImagesVariable)
+                let process = launch.run(mesh: words, with: spec.surroundings + spec.orderedImagesVariable)
             {
                 fetch.process = process
                 let pidfd = mesh_pidfd_open(process)
@@ -64,16 +64,16 @@ extension Runner {
         guard var fetch = fetches[name], let process = fetch.process else { return }
         waitpid(process, nil, 0)
         (fetch.process, fetch.failures) = (nil, fetch.failures + 1)
-        fetch.due = Runner.now() + Wish.Restart.pause(after: UInt64(fetch.failures) + 3)
+        fetch.due = Runner.now() + WorkloadSpec.Restart.pause(after: UInt64(fetch.failures) + 3)
         fetches[name] = fetch
     }
 
-    private func missingImages(of wish: Wish) -> [String] {
-        wish.imageNames.filter { wish.storedImage($0, files.paths) == nil }.map(\.familiar)
+    private func missingImages(of spec: WorkloadSpec) -> [String] {
+        spec.imageNames.filter { spec.storedImage($0, files.paths) == nil }.map(\.familiar)
     }
 }
 
-extension Wish {
+extension WorkloadSpec {
     /// The one that it was applied with; nil where this host doesn't have that.
     func storedImage(_ name: ImageName, _ paths: MeshPaths) -> StoredImage? {
         let digest = images[name]

@@ -6,7 +6,8 @@ import Primitives
 import SidecarProtocol
 
 extension Placing {
-    func domainFacts(_ keeper: Keeper, _ uses: VolumeUses, at now: MonotonicTime) -> HostPlacer.Facts {
+    func domainFacts(_ keeper: InstanceManager, _ uses: VolumeUses, at now: MonotonicTime) -> HostPlacer.Facts
+    {
         if let due = store?.looksAt, due <= now {
             look(at: now)
             for name in Set(keeper.kept.keys.map(\.workload)) { noteVolumes(of: name, keeper) }
@@ -17,11 +18,11 @@ extension Placing {
         facts.details.own = ownNames.filter { !IdentityPattern.meshOwn.matches($0) }
         // A volume is there with the first start of its workload.
         for entry in keeper.kept.values where entry.placement.scope == .domain && entry.isWanted {
-            facts.volumes.formUnion(entry.wish.volumes)
+            facts.volumes.formUnion(entry.spec.volumes)
         }
         let running = keeper.kept.values.filter { $0.phase.process != nil }
         facts.details.volumeTimes = uses.times(
-            of: facts.volumes, inUse: Set(running.flatMap(\.wish.volumes)))
+            of: facts.volumes, inUse: Set(running.flatMap(\.spec.volumes)))
         // Others hear at once of its instances, and that it lives; it decides once it has heard them.
         facts.isNewcomer = !isHeard(at: now)
         return facts
@@ -32,13 +33,13 @@ extension Placing {
         store?.looksAt = now + Limits.obstacleSpan
         facts.details.operates = Placing.operatedNames(paths.withDomain)
         VolumeUses.survey(paths, into: &facts)
-        for wish in orders.values.compactMap(\.order.wish) {
-            facts.obstacles[wish.workload] = obstacle(to: wish)
+        for spec in orders.values.compactMap(\.order.spec) {
+            facts.obstacles[spec.workload] = obstacle(to: spec)
         }
     }
 
-    func noteVolumes(of name: WorkloadName, _ keeper: Keeper) {
-        if keeper.instances(of: name).contains(where: { $0.wish.writesVolumes(paths) }) {
+    func noteVolumes(of name: WorkloadName, _ keeper: InstanceManager) {
+        if keeper.instances(of: name).contains(where: { $0.spec.writesVolumes(paths) }) {
             facts.volumeWriters.insert(name)
         } else {
             facts.volumeWriters.remove(name)
@@ -54,27 +55,27 @@ extension Placing {
     }
 
     /// Why this host can't run it, whatever room it has.
-    func obstacle(to wish: Wish) -> String? {
-        guard names.contains(where: { $0.matches(wish.workload) }) else {
-            return "it wasn't invited to run \(wish.workload) (mesh invite --may-run)"
+    func obstacle(to spec: WorkloadSpec) -> String? {
+        guard names.contains(where: { $0.matches(spec.workload) }) else {
+            return "it wasn't invited to run \(spec.workload) (mesh invite --may-run)"
         }
-        guard !wish.isOutline else { return "it has no key to its secrets yet" }
-        for path in wish.paths {
+        guard !spec.isOutline else { return "it has no key to its secrets yet" }
+        for path in spec.paths {
             if case .described? = try? Device(parsing: path) {
                 if let obstacle = devices.obstacle(to: path, paths) { return obstacle }
-            } else if access(path.hasPrefix("/") ? path : "\(wish.folder)/\(path)", F_OK) != 0 {
+            } else if access(path.hasPrefix("/") ? path : "\(spec.folder)/\(path)", F_OK) != 0 {
                 return "\(path) isn't there"
             }
         }
-        if let address = PublishedAddresses.missing(for: wish) { return "it has no address \(address)" }
+        if let address = PublishedAddresses.missing(for: spec) { return "it has no address \(address)" }
         // mesh's own programs lie beside this one.
-        guard !wish.programs.isEmpty, !IdentityPattern.meshOwn.matches(wish.workload) else { return nil }
-        guard access(wish.folder, X_OK) == 0 else { return "the directory \(wish.folder) isn't there" }
-        let search = wish.surroundings.last { $0.hasPrefix("PATH=") }?.dropFirst(5) ?? "/usr/bin:/bin"
-        for program in wish.programs {
+        guard !spec.programs.isEmpty, !IdentityPattern.meshOwn.matches(spec.workload) else { return nil }
+        guard access(spec.folder, X_OK) == 0 else { return "the directory \(spec.folder) isn't there" }
+        let search = spec.surroundings.last { $0.hasPrefix("PATH=") }?.dropFirst(5) ?? "/usr/bin:/bin"
+        for program in spec.programs {
             let places =
                 program.contains("/")
-                ? [program.hasPrefix("/") ? program : "\(wish.folder)/\(program)"]
+                ? [program.hasPrefix("/") ? program : "\(spec.folder)/\(program)"]
                 : search.split(separator: ":").map { "\($0)/\(program)" }
             guard places.contains(where: { access($0, X_OK) == 0 }) else {
                 return "the program \(program) isn't there"

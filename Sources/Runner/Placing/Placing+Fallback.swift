@@ -11,7 +11,7 @@ import SidecarProtocol
 extension Placing {
     /// Call it when the order or the former order about a workload has changed.
     func reviewFallback(of key: String) {
-        guard let order = orders[key]?.order, let name = order.wish?.workload else { return }
+        guard let order = orders[key]?.order, let name = order.spec?.workload else { return }
         fallbacks[name] = nil
         guard hasFallback(order), let bytes = formerOrders[key], let fallback = try? read(bytes),
             fallback.key == key
@@ -23,7 +23,7 @@ extension Placing {
         formerOrders[order.key].flatMap { PlacementOrder(accepted: $0) }?.issuedAt == order.fallbackTime
     }
 
-    func fallBack(_ keeper: Keeper, at now: MonotonicTime, _ log: (String) -> Void) {
+    func fallBack(_ keeper: InstanceManager, at now: MonotonicTime, _ log: (String) -> Void) {
         for (name, fallback) in fallbacks {
             guard let failed = orders[fallback.key], let bytes = formerOrders[fallback.key],
                 !placer.hasProved(name),
@@ -47,7 +47,7 @@ extension Placing {
     }
 }
 
-extension Keeper {
+extension InstanceManager {
     /// Nil unless an instance of this version has ended, or is unhealthy.
     fileprivate func failure(of name: WorkloadName, in scope: OrderScope, by version: UInt64) -> Setback
         .Cause?

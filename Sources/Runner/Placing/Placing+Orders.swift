@@ -60,9 +60,9 @@ extension Placing {
     /// An outline that was changed and signed anew would take the place of the spec.
     private func readWhole(_ bytes: [UInt8]) throws(RunnerFailure) -> PlacementOrder {
         let order = try read(bytes)
-        guard let wish = order.wish, wish.isOutline else { return order }
+        guard let spec = order.spec, spec.isOutline else { return order }
         throw RunnerFailure(
-            "this host has no key to the secrets of \(wish.workload) yet",
+            "this host has no key to the secrets of \(spec.workload) yet",
             fix: "try again while a host that may run it is up, or apply its file here")
     }
 
@@ -111,9 +111,9 @@ extension Placing {
     }
 
     /// The order for an instance that was found without one: an earlier release kept it, or the orders' folder is lost.
-    func restore(_ wish: Wish, isStopped: Bool, at now: MonotonicTime) {
+    func restore(_ spec: WorkloadSpec, isStopped: Bool, at now: MonotonicTime) {
         let order = PlacementOrder(
-            domain: nil, issuedAt: Runner.wall(), subject: .run(wish, isStopped: isStopped, turn: 0))
+            domain: nil, issuedAt: Runner.wall(), subject: .run(spec, isStopped: isStopped, turn: 0))
         files.saveSoon(order.unsigned(), as: order.key, at: now)
         take(order, order.unsigned())
     }
@@ -132,7 +132,7 @@ extension Placing {
         reviewsAt = now + Limits.heartbeatSpan / 2
         for step in disputes.review(orders, trust, at: now) { carryOut(step, at: now) }
         let orphans = disputes.lastingOrphans(at: now).sorted().compactMap { key -> Setback? in
-            guard let order = orders[key]?.order, let name = order.wish?.workload else { return nil }
+            guard let order = orders[key]?.order, let name = order.spec?.workload else { return nil }
             return Setback(name, version: order.version, .orphaned)
         }
         guard orphans != facts.setbacks.filter({ $0.cause == .orphaned }) else { return }
@@ -161,7 +161,7 @@ extension Placing {
         let known = orders.updateValue((order, bytes), forKey: order.key)?.order
         follow(order, isNew: isNew)
         reviewFallback(of: order.key)
-        guard let known, let name = known.wish?.workload, isNew || order.changesSpec(of: known) else {
+        guard let known, let name = known.spec?.workload, isNew || order.changesSpec(of: known) else {
             return
         }
         facts.setbacks.removeAll { $0.workload == name }
@@ -188,48 +188,48 @@ extension Placing {
     private func follow(_ order: PlacementOrder, isNew: Bool) {
         isOutdated = true
         switch order.subject {
-        case .run(let wish, let isStopped, _):
-            let work = work(of: wish, version: order.version, isStopped: isStopped)
-            works[wish.workload] = work
-            scheduleUpdates(of: wish.workload, by: work.isWanted ? order : nil)
-            var placed = PlacedWish(work)
-            placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(wish.workload)
+        case .run(let spec, let isStopped, _):
+            let work = work(of: spec, version: order.version, isStopped: isStopped)
+            works[spec.workload] = work
+            scheduleUpdates(of: spec.workload, by: work.isWanted ? order : nil)
+            var placed = PlacedSpec(work)
+            placed.ignoresDuty = scope == .host && IdentityPattern.meshOwn.matches(spec.workload)
             placer.take(placed, isNew: isNew)
-            facts.obstacles[wish.workload] = scope == .domain ? obstacle(to: wish) : nil
+            facts.obstacles[spec.workload] = scope == .domain ? obstacle(to: spec) : nil
             // Its volumes may have just been moved here.
-            if !wish.volumes.isEmpty { store?.looksAt = Runner.now() }
-            changed.insert(wish.workload)
-            if !IdentityPattern.meshOwn.matches(wish.workload), let door = self.order(of: wish.workload.door)
+            if !spec.volumes.isEmpty { store?.looksAt = Runner.now() }
+            changed.insert(spec.workload)
+            if !IdentityPattern.meshOwn.matches(spec.workload), let door = self.order(of: spec.workload.door)
             {
                 follow(door, isNew: false)
             }
         case .remove(let name):
-            var placed = PlacedWish(workload: name, version: 0)
+            var placed = PlacedSpec(workload: name, version: 0)
             placed.isRemoved = true
             placer.take(placed)
             (works[name], facts.obstacles[name], fallbacks[name]) = (nil, nil, nil)
             scheduleUpdates(of: name, by: nil)
             changed.insert(name)
         case .host(let name, let duty, let labels) where name == host || scope == .host:
-            facts.duty = HostSheet.Duty(rawValue: duty) ?? .cordoned
+            facts.duty = HostStatus.Duty(rawValue: duty) ?? .cordoned
             facts.labels = labels
             guard scope == .host else { return }
-            for (order, _) in orders.values where order.wish != nil { follow(order, isNew: false) }
+            for (order, _) in orders.values where order.spec != nil { follow(order, isNew: false) }
         case .host(let name, PlacementOrder.removedDuty, _):
             placer.forget(name, before: UInt64(max(0, order.issuedAt.milliseconds)))
         case .host(let name, _, _): placer.readmit(name)
         }
     }
 
-    private func work(of wish: Wish, version: UInt64, isStopped: Bool) -> PlacedList.Work {
-        var work = PlacedList.Work(wish.workload)
+    private func work(of spec: WorkloadSpec, version: UInt64, isStopped: Bool) -> PlacedList.Work {
+        var work = PlacedList.Work(spec.workload)
         work.version = version
         (work.source, work.volumes, work.place, work.needs) = (
-            wish.source, wish.volumes, wish.place, wish.needs
+            spec.source, spec.volumes, spec.place, spec.needs
         )
-        if isStopped || isReplaced(wish) { work.place.count = .number(0) }
+        if isStopped || isReplaced(spec) { work.place.count = .number(0) }
         // Its next run begins where the last one did.
-        if wish.schedule.isSet { work.place.endsFirst = true }
+        if spec.schedule.isSet { work.place.endsFirst = true }
         if scope == .host {
             // With no other host to choose, a file for several hosts runs as it is. Only the labels that it has count.
             work.place.conditions.removeAll { facts.labels[$0.label] == nil }

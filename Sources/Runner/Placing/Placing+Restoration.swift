@@ -46,11 +46,11 @@ extension Runner {
             end(entry, isStop: false, at: now)
         }
         for (order, _) in own.orders.values {
-            guard case .run(let wish, _, let turn) = order.subject else { continue }
-            let isOfMesh = IdentityPattern.meshOwn.matches(wish.workload)
+            guard case .run(let spec, _, let turn) = order.subject else { continue }
+            let isOfMesh = IdentityPattern.meshOwn.matches(spec.workload)
             let next = PlacementOrder(
                 domain: nil, issuedAt: Runner.wall(),
-                subject: isOfMesh ? .remove(wish.workload) : .run(wish, isStopped: true, turn: turn))
+                subject: isOfMesh ? .remove(spec.workload) : .run(spec, isStopped: true, turn: turn))
             _ = try? own.accept(next.unsigned(), at: now)
         }
     }

@@ -32,14 +32,14 @@ extension Placing {
         let name = OrderSealing.workload(of: key)
         guard let bytes = name == nil ? value : seals.sealing.open(value, under: key) else { return nil }
         guard bytes != self.bytes(of: key), let new = PlacementOrder(accepted: bytes),
-            new.wish?.isOutline == true
+            new.spec?.isOutline == true
         else { return bytes }
-        guard let name, name == new.wish?.workload else { return nil }
+        guard let name, name == new.spec?.workload else { return nil }
         guard mayRead(name) else { return bytes }
         // Any host can strip a seal. An outline never replaces an order that this host has whole.
         let whole = [key, new.key, PlacementOrder.formerPrefix + new.key].compactMap(self.bytes).first {
             let known = PlacementOrder(accepted: $0)
-            return known?.issuedAt == new.issuedAt && known?.wish?.isOutline == false
+            return known?.issuedAt == new.issuedAt && known?.spec?.isOutline == false
         }
         return whole ?? bytes
     }
@@ -51,20 +51,20 @@ extension Placing {
     /// Whether this host has just come, and other hosts are about to seal orders for it.
     func awaitsKeys(at now: MonotonicTime) -> Bool {
         guard let heardAt = store?.heardAt, now < heardAt + Limits.keyWaitSpan else { return false }
-        return orders.values.contains { $0.order.wish.map { $0.isOutline && mayRead($0.workload) } == true }
+        return orders.values.contains { $0.order.spec.map { $0.isOutline && mayRead($0.workload) } == true }
     }
 
     var sealedStatus: [UInt8] {
-        seals.sealing.seal(status: placer.sheet) { volume in
+        seals.sealing.seal(status: placer.hostStatus) { volume in
             works.values.filter { $0.volumes.contains(volume) }.map(\.workload).min()
         }
     }
 
     /// A host of an earlier release doesn't refuse the orders that it can't read, so this says it in its place.
-    func withRefusals(_ status: HostSheet) -> HostSheet {
+    func withRefusals(_ status: HostStatus) -> HostStatus {
         var status = status
         for work in works.values where facts.earlier.isUnaware(status.host, of: work.workload) {
-            status.refusals[work.workload] = HostSheet.Refusal(
+            status.refusals[work.workload] = HostStatus.Refusal(
                 version: work.version,
                 reason: "its mesh can't read sealed orders (mesh upgrade --local there)")
         }
@@ -116,7 +116,7 @@ extension Placing {
 
     private func readEarlierHosts(at now: MonotonicTime) {
         let others = placer.others.filter(\.isOfEarlierRelease).map {
-            (sheet: $0, isAlive: reports.beating.contains($0.host) && placer.isAlive($0.host, at: now))
+            (hostStatus: $0, isAlive: reports.beating.contains($0.host) && placer.isAlive($0.host, at: now))
         }
         var earlier = EarlierHosts()
         if !others.isEmpty {

@@ -20,14 +20,14 @@ struct SharedStore {
     /// When all of it was read, and replicas have had a moment to meet; nil before.
     fileprivate(set) var heardAt: MonotonicTime?
     /// The last one of each other host, of those that were given up, too.
-    fileprivate(set) var statuses: [String: HostSheet] = [:]
+    fileprivate(set) var statuses: [String: HostStatus] = [:]
     fileprivate(set) var beatsAt = MonotonicTime(nanoseconds: 0)
     /// When the host's programs and volumes are looked at next.
     var looksAt = MonotonicTime(nanoseconds: 0)
     fileprivate var beat: UInt64
     /// Whether another host's heartbeat woke the runner.
     fileprivate var hasHeardBeat = false
-    fileprivate var shown: HostSheet?
+    fileprivate var shown: HostStatus?
     fileprivate var volumesStamp: [Int] = []
     /// Keys of this host's orders that the first reading hasn't come to.
     fileprivate var missing: Set<String> = []
@@ -74,7 +74,7 @@ extension Placing {
         guard key != SharedStore.beatKey else { return hear(beat: value, at: now) }
         guard !reports.take(key, value) else { return }
         if key == SharedStore.statusPrefix + host,
-            (try? HostSheet(canonical: value))?.begun == placer.sheet.begun
+            (try? HostStatus(canonical: value))?.begun == placer.hostStatus.begun
         {
             return
         }
@@ -151,8 +151,8 @@ extension Placing {
     }
 
     func showStatus() {
-        guard store != nil, store?.shown != placer.sheet else { return }
-        store?.shown = placer.sheet
+        guard store != nil, store?.shown != placer.hostStatus else { return }
+        store?.shown = placer.hostStatus
         // Ahead of an order, so that all know which host has it already, or was asked to follow it.
         let status = sealedStatus
         store?.updates.insert((SharedStore.statusPrefix + host, status), at: 0)

@@ -123,7 +123,8 @@ final class Placing {
 
     /// Nothing where nothing has changed: heartbeats alone cost next to nothing.
     func decide(
-        _ launches: Keeper.Launches, _ keeper: Keeper, _ uses: VolumeUses, at now: MonotonicTime
+        _ launches: InstanceManager.Launches, _ keeper: InstanceManager, _ uses: VolumeUses,
+        at now: MonotonicTime
     ) -> [HostPlacer.Order] {
         files.retry(at: now)
         next = files.next
@@ -156,7 +157,7 @@ final class Placing {
 
     /// Needs that the other placer's workloads meet.
     func meetNeeds(by other: Placing) {
-        let met = Set(placer.wishes.values.flatMap(\.needs).filter { other.placer.isMet($0) })
+        let met = Set(placer.specs.values.flatMap(\.needs).filter { other.placer.isMet($0) })
         if met != facts.metNeeds { (facts.metNeeds, isOutdated) = (met, true) }
     }
 
@@ -175,7 +176,7 @@ final class Placing {
     func hosts(at now: MonotonicTime) -> [PlacedHost] {
         guard isHeard(at: now), !awaitsKeys(at: now) else { return [] }
         return placer.allHosts.map {
-            PlacedHost(sheet: withRefusals($0).encoded(), isAlive: placer.isAlive($0.host, at: now))
+            PlacedHost(hostStatus: withRefusals($0).encoded(), isAlive: placer.isAlive($0.host, at: now))
         }
     }
 }

@@ -6,9 +6,9 @@ import SidecarProtocol
 
 enum PublishedAddresses {
     /// The first one that this host doesn't have.
-    static func missing(for wish: Wish) -> IPAddress? {
-        guard IdentityPattern.meshOwn.matches(wish.workload),
-            let configuration = try? WorkloadConfiguration(canonical: wish.compiled)
+    static func missing(for spec: WorkloadSpec) -> IPAddress? {
+        guard IdentityPattern.meshOwn.matches(spec.workload),
+            let configuration = try? WorkloadConfiguration(canonical: spec.compiled)
         else { return nil }
         return configuration.publish.compactMap(\.address).first { !isOwn($0) }
     }

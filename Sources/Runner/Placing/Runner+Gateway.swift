@@ -24,7 +24,7 @@ extension Runner {
     func keepGateway(at now: MonotonicTime) {
         let placings = [placing, own].compactMap { $0 }
         let ending = keeper.kept.values.filter { entry in
-            !entry.wish.published.isEmpty && entry.phase.process != nil
+            !entry.spec.published.isEmpty && entry.phase.process != nil
                 && !placings.contains { $0.goesOn(entry.slot.workload) }
         }
         let names = Set(ending.map(\.slot.workload))
@@ -40,9 +40,9 @@ extension Runner {
         guard gateway.isOutdated else { return }
         gateway.isOutdated = false
         let standing = placings.flatMap(\.publishing).sorted { ($0.issuedAt, $0.key) < ($1.issuedAt, $1.key) }
-        let current = own.works[.gateway]?.isWanted == true ? own.order(of: .gateway)?.wish?.typed : nil
+        let current = own.works[.gateway]?.isWanted == true ? own.order(of: .gateway)?.spec?.typed : nil
         let wanted = GatewayPlan.configuration(
-            for: standing.compactMap(\.wish) + ending.map(\.wish), after: current)
+            for: standing.compactMap(\.spec) + ending.map(\.spec), after: current)
         guard wanted != current else { return }
         // Neither needs room on the disk.
         if let wanted { return own.restore(GatewayPlan.spec(of: wanted), isStopped: false, at: now) }
@@ -60,7 +60,7 @@ extension Runner {
             entry?.phase.process.flatMap { instances.path(GatewayPort.fileName, of: $0) }
             .flatMap { OwnFile.read($0, atMost: Limits.configurationBytesMaximum) }
             .flatMap { try? CBOR(canonical: $0) }.map(GatewayPort.list) ?? []
-        let ports = (entry?.wish.typed?.publish ?? []).map { line in
+        let ports = (entry?.spec.typed?.publish ?? []).map { line in
             GatewayPort(line, result: tried.first { $0.line.hasSocket(of: line) }?.result)
         }
         if isNew { (gateway.seen, gateway.seenAt) = (seen, now) }
@@ -82,15 +82,15 @@ extension Placing {
     /// The orders whose ports are to be open.
     fileprivate var publishing: [PlacementOrder] {
         orders.values.map(\.order).filter { order in
-            order.wish.map { !$0.published.isEmpty && goesOn($0.workload) } ?? false
+            order.spec.map { !$0.published.isEmpty && goesOn($0.workload) } ?? false
         }
     }
 
     /// Whether it is a door that is ordered for hosts of earlier releases alone, since a gateway opens its ports here.
-    func isReplaced(_ wish: Wish) -> Bool {
-        IdentityPattern.meshOwn.matches(wish.workload)
+    func isReplaced(_ spec: WorkloadSpec) -> Bool {
+        IdentityPattern.meshOwn.matches(spec.workload)
             && orders.values.contains { order, _ in
-                order.wish.map { !$0.published.isEmpty && $0.workload.door == wish.workload } ?? false
+                order.spec.map { !$0.published.isEmpty && $0.workload.door == spec.workload } ?? false
             }
     }
 }

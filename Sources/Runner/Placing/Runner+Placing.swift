@@ -49,7 +49,9 @@ extension Runner {
         for order in orders {
             switch order {
             case .start(let slot, let epoch, let version):
-                hold(slot, Keeper.Placement(placing.scope, epoch: epoch, version: version), placing, at: now)
+                hold(
+                    slot, InstanceManager.Placement(placing.scope, epoch: epoch, version: version), placing,
+                    at: now)
             case .end(let slot, let why): end(slot, because: why, placing, at: now)
             }
         }
@@ -79,19 +81,20 @@ extension Runner {
 
     // MARK: Starts
 
-    private func hold(_ slot: Slot, _ placement: Keeper.Placement, _ placing: Placing, at now: MonotonicTime)
-    {
+    private func hold(
+        _ slot: Slot, _ placement: InstanceManager.Placement, _ placing: Placing, at now: MonotonicTime
+    ) {
         let entry = keeper.kept[slot]
         guard placing.works[slot.workload]?.version == placement.version,
-            case .run(let wish, _, let turn)? = placing.order(of: slot.workload)?.subject, !wish.isOutline,
+            case .run(let spec, _, let turn)? = placing.order(of: slot.workload)?.subject, !spec.isOutline,
             entry?.placement != placement || entry?.isWanted == false,
             // The other placer's instance of that name goes first.
             entry == nil || entry?.placement.scope == placement.scope
                 || entry?.isWanted == false && entry?.phase.process == nil
         else { return }
         do throws(RunnerFailure) {
-            guard try !makeWay(in: slot, for: wish, by: placement, placing, at: now) else { return }
-            try store(wish, as: slot.number, by: placement)
+            guard try !makeWay(in: slot, for: spec, by: placement, placing, at: now) else { return }
+            try store(spec, as: slot.number, by: placement)
         } catch {
             log("\(slot) can't be saved: \(error)")
             return placing.refuse(slot.workload, because: error.description)
@@ -99,42 +102,44 @@ extension Runner {
         if placing.scope == .host { placing.facts.obstacles[slot.workload] = nil }
         log("\(slot) runs here from now on")
         if entry?.isWanted != true { recordArrival(of: slot, placing, at: now) }
-        let isRestart = entry?.wish.launchVersion == wish.launchVersion
+        let isRestart = entry?.spec.launchVersion == spec.launchVersion
         explainEnd(of: keeper.kept[slot], isRestart ? "it is restarted" : "it was changed")
-        carryOut(keeper.keep(wish, as: slot.number, by: placement, at: now))
-        schedule(wish)
+        carryOut(keeper.keep(spec, as: slot.number, by: placement, at: now))
+        schedule(spec)
         // `mesh restart` runs a scheduled one at once.
-        if wish.schedule.isSet, entry?.isOfTurn(turn) == false { carryOut(keeper.restart(slot, at: now)) }
+        if spec.schedule.isSet, entry?.isOfTurn(turn) == false { carryOut(keeper.restart(slot, at: now)) }
     }
 
     /// Has instances follow a new order where that needs no new start.
     private func takeOver(_ name: WorkloadName, _ placing: Placing, at now: MonotonicTime) {
-        guard case .run(let wish, _, let turn)? = placing.order(of: name)?.subject, !wish.isOutline,
+        guard case .run(let spec, _, let turn)? = placing.order(of: name)?.subject, !spec.isOutline,
             let version = placing.works[name]?.version
         else { return }
         for entry in keeper.instances(of: name)
-        where entry.placement.scope == placing.scope && entry.isWanted && entry.wish != wish {
+        where entry.placement.scope == placing.scope && entry.isWanted && entry.spec != spec {
             guard
                 entry.placement.version == version
-                    || entry.wish.launchVersion == wish.launchVersion && entry.isOfTurn(turn)
+                    || entry.spec.launchVersion == spec.launchVersion && entry.isOfTurn(turn)
             else { continue }
             var placement = entry.placement
             placement.version = version
             // Before the disk says so: a runner that is killed in between leaves it to the next one.
-            let follows = reload(entry, to: wish)
-            do throws(RunnerFailure) { try store(wish, as: entry.slot.number, by: placement) } catch {
+            let follows = reload(entry, to: spec)
+            do throws(RunnerFailure) { try store(spec, as: entry.slot.number, by: placement) } catch {
                 log("\(entry.slot) has changed, which isn't on the disk: \(error)")
             }
-            carryOut(keeper.update(entry.slot, to: wish, by: placement, at: now))
+            carryOut(keeper.update(entry.slot, to: spec, by: placement, at: now))
             if !follows { carryOut(keeper.restart(entry.slot, at: now)) }
-            schedule(wish)
+            schedule(spec)
         }
     }
 
-    func store(_ wish: Wish, as number: UInt32, by placement: Keeper.Placement) throws(RunnerFailure) {
-        for file in wish.files { try put(file, of: wish.workload) }
-        try files.at(number).save(wish, isWanted: true, by: placement)
-        CompiledFile.keep(wish, files.at(number))
+    func store(_ spec: WorkloadSpec, as number: UInt32, by placement: InstanceManager.Placement)
+        throws(RunnerFailure)
+    {
+        for file in spec.files { try put(file, of: spec.workload) }
+        try files.at(number).save(spec, isWanted: true, by: placement)
+        CompiledFile.keep(spec, files.at(number))
     }
 
     // MARK: Ends
@@ -154,9 +159,9 @@ extension Runner {
         for entry in entries { end(entry, isStop: false, at: now) }
     }
 
-    func end(_ entry: Keeper.Kept, isStop: Bool, at now: MonotonicTime) {
+    func end(_ entry: InstanceManager.Kept, isStop: Bool, at now: MonotonicTime) {
         // Should the runner end before the program does, the next one goes on ending it.
-        try? files.at(entry.slot.number).save(entry.wish, isWanted: false, by: entry.placement)
+        try? files.at(entry.slot.number).save(entry.spec, isWanted: false, by: entry.placement)
         carryOut(isStop ? keeper.stop(entry.slot, at: now) : keeper.forget(entry.slot, at: now))
     }
 
@@ -165,7 +170,7 @@ extension Runner {
         for entry in keeper.kept.values
         where !entry.isWanted && !entry.isForgotten && entry.placement.scope == placing.scope {
             let name = entry.slot.workload
-            let isRemoved = placing.placer.wishes[name]?.isRemoved == true
+            let isRemoved = placing.placer.specs[name]?.isRemoved == true
             guard isRemoved || placing.works[name]?.isWanted == true && !placing.placer.mayGet(entry.slot)
             else {
                 continue
@@ -175,9 +180,9 @@ extension Runner {
     }
 }
 
-extension Keeper.Kept {
+extension InstanceManager.Kept {
     /// Whether no `mesh restart` lies between its version and an order of this turn.
-    fileprivate func isOfTurn(_ turn: UInt64) -> Bool { wish.version(turn: turn) == placement.version }
+    fileprivate func isOfTurn(_ turn: UInt64) -> Bool { spec.version(turn: turn) == placement.version }
 }
 
 extension Runner {

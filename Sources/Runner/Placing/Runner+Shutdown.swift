@@ -17,7 +17,7 @@ extension Runner {
             return true
         }
         let placer = placing.placer
-        return !placer.sheet.claims.contains { slot, claim in
+        return !placer.hostStatus.claims.contains { slot, claim in
             claim.standing != .completed && placing.works[slot.workload]?.home.isEmpty == true
                 && placer.answers(to: slot.workload).contains { $0.host != placing.host && $0.isWilling }
         }

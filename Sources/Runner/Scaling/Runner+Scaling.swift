@@ -13,7 +13,7 @@ struct Scaling {
 
 extension Runner {
     func scale(at now: MonotonicTime) {
-        let entries = keeper.kept.values.filter { $0.wish.place.range != nil }
+        let entries = keeper.kept.values.filter { $0.spec.place.range != nil }
         guard !entries.isEmpty else {
             if scaling.next != nil { scaling = Scaling() }
             return
@@ -38,7 +38,7 @@ extension Runner {
     }
 
     /// For people who look.
-    func scale(of entry: KeptWorkload) -> String {
+    func scale(of entry: ManagedWorkload) -> String {
         guard entry.number == 0 else { return "" }
         return (entry.isPlaced ? placing : own)?.placer.scale(of: entry.workload) ?? ""
     }

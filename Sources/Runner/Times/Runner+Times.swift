@@ -12,14 +12,14 @@ extension Runner {
         return WallTime(milliseconds: Int64(time.tv_sec) * 1_000 + Int64(time.tv_nsec) / 1_000_000)
     }
 
-    /// Follows a wish's schedule from now on, or from where an earlier runner was.
-    func schedule(_ wish: Wish, since last: WallTime? = nil) {
-        let (schedule, now) = (wish.zoned(wish.schedule), Runner.wall())
-        let isNew = timetable.take(schedule, of: wish.workload, last: last, at: now, TimeZones.offset)
+    /// Follows a spec's schedule from now on, or from where an earlier runner was.
+    func schedule(_ spec: WorkloadSpec, since last: WallTime? = nil) {
+        let (schedule, now) = (spec.zoned(spec.schedule), Runner.wall())
+        let isNew = timetable.take(schedule, of: spec.workload, last: last, at: now, TimeZones.offset)
         // From here on times are made up for, whatever becomes of this runner.
         guard isNew, last == nil else { return }
-        for entry in keeper.instances(of: wish.workload) {
-            files.at(entry.slot.number).note(now, of: wish.workload)
+        for entry in keeper.instances(of: spec.workload) {
+            files.at(entry.slot.number).note(now, of: spec.workload)
         }
     }
 
@@ -41,7 +41,7 @@ extension Runner {
             .map { now + min(Runner.wall().span(until: $0), .seconds(60)) }
     }
 
-    func reports() -> [KeptWorkload] {
+    func reports() -> [ManagedWorkload] {
         keeper.kept.values.sorted { $0.slot < $1.slot }.map { entry in
             var report = entry.report(at: Runner.now())
             if report.state != .stopped { report.nextRun = timetable.next(of: report.workload) }
@@ -51,7 +51,7 @@ extension Runner {
     }
 }
 
-extension KeptFiles {
+extension ManagedFiles {
     /// Keeps up to when the workload's schedule was followed.
     func note(_ time: WallTime, of name: WorkloadName) {
         OwnFile.note(time, in: folder(name) + "/time")
@@ -60,7 +60,7 @@ extension KeptFiles {
     func time(of name: WorkloadName) -> WallTime? { OwnFile.time(in: folder(name) + "/time") }
 }
 
-extension Wish {
+extension WorkloadSpec {
     /// Times without a zone are in the one that the program has.
     func zoned(_ times: Schedule) -> Schedule {
         guard times.isSet, times.zone == nil else { return times }

@@ -20,7 +20,7 @@ extension Placing {
 
     /// - Parameter order: nil where the workload is stopped or removed.
     func scheduleUpdates(of name: WorkloadName, by order: PlacementOrder?) {
-        let schedule = order?.wish.map { $0.zoned($0.place.update) } ?? Schedule()
+        let schedule = order?.spec.map { $0.zoned($0.place.update) } ?? Schedule()
         let last =
             schedule.isSet
             ? order.map { max($0.issuedAt, OwnFile.time(in: updateTimeFile) ?? $0.issuedAt) } : nil
@@ -45,7 +45,7 @@ extension Runner {
         guard placing.updates.running == nil, !placing.updates.due.isEmpty else { return }
         let due = placing.updates.due.sorted().filter { placing.works[$0]?.place.update.isSet == true }
         placing.updates.due = []
-        guard let first = due.first.flatMap({ placing.order(of: $0)?.wish }) else { return }
+        guard let first = due.first.flatMap({ placing.order(of: $0)?.spec }) else { return }
         let places = ["--runtime-dir", files.paths.runtime, "--state-dir", files.paths.state]
         let words = ["image", "update", "--once"] + places + due.map(\.description)
         guard let process = launch.run(mesh: words, with: first.surroundings) else { return }

@@ -20,11 +20,11 @@ extension Driver {
             return answer(.text(404, "\(name) is neither in the calls of \(workload) nor connected to it"))
         }
         feed(.wanted(name))
-        awaitSession(with: name, until: .now() + Driver.pingPatience, answer)
+        awaitSession(with: name, until: .now() + Driver.pingTimeout, answer)
     }
 
-    private static let pingPatience = TimeAmount.seconds(4)
-    private static let pongPatience = TimeAmount.seconds(2)
+    private static let pingTimeout = TimeAmount.seconds(4)
+    private static let pongTimeout = TimeAmount.seconds(2)
 
     /// Until there is a session, and the callee has said what it permits.
     private func awaitSession(
@@ -56,7 +56,7 @@ extension Driver {
         }
         link.ping(finish)
         let bound = NIOLoopBound(finish, eventLoop: loop)
-        loop.scheduleTask(in: Driver.pongPatience) { bound.value(nil) }
+        loop.scheduleTask(in: Driver.pongTimeout) { bound.value(nil) }
     }
 
     private func pingAnswer(_ name: WorkloadName, roundTrip: MonotonicTime.Span?) -> AdminResponse {

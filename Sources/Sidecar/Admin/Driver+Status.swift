@@ -90,9 +90,9 @@ extension Driver {
     /// What is open to the outside, to whom, and by which addresses the workload sees those who have come.
     private func writeDoor(to json: inout JSONWriter) {
         let standIns = standIns.all
-        guard !core.doorRules.entries.isEmpty || !standIns.isEmpty else { return }
+        guard !core.portProxyRules.entries.isEmpty || !standIns.isEmpty else { return }
         let seen = door?.look() ?? []
-        json.member("published", array: core.doorRules.entries) { writer, entry in
+        json.member("published", array: core.portProxyRules.entries) { writer, entry in
             let publication = entry.publication
             writer.object {
                 $0.member("address", publication.address?.description)

@@ -115,7 +115,7 @@ final class CanarySidecar: PeerLinkDelegate {
         case .cut(let flow, _): cut(flow)
         case .withdraw, .subscribe, .unsubscribe, .renewCredential, .persistAddresses, .answer, .lookUp,
             .listen,
-            .unlisten, .allowEgress, .revokeEgress, .allowEgressRange, .revokeEgressRange, .openDoor,
+            .unlisten, .allowEgress, .revokeEgress, .allowEgressRange, .revokeEgressRange, .openPortProxy,
             .deliverClient,
             .findPorts, .probe, .sayWhenSeen, .releaseDial, .joinStream, .record, .log, .askForCall,
             .callBack,

@@ -46,7 +46,7 @@ extension Driver {
         case .revokeEgress(let endpoint): revokeEgress(endpoint)
         case .allowEgressRange(let range, let until): allowEgress(range, until)
         case .revokeEgressRange(let range): revokeEgress(range)
-        case .openDoor(let rules): openDoor(rules)
+        case .openPortProxy(let rules): openPortProxy(rules)
         case .findPorts: findPorts()
         case .probe(let port): probe(port)
         case .sayWhenSeen(let link): feed(.portsSeen(link))

@@ -84,7 +84,7 @@ extension Driver: FlowOwner {
         }
         let connector = WorkloadConnector(
             routes: routes, loop: loop, sockets: sockets,
-            patience: portsSeenUp.contains(port) ? .now() : startPatience
+            patience: portsSeenUp.contains(port) ? .now() : startTimeout
         ) { [unowned self] outcome in
             switch outcome {
             case .connected(let socket):
@@ -130,7 +130,7 @@ extension Driver: FlowOwner {
             standIns: standIns)
         var routes = WorkloadRoutes(ways.way(for: client, by: .client, to: place.port).map { [$0] } ?? [])
         routes.rest = {
-            DoorRoute.allCases.dropFirst().compactMap { ways.way(for: client, by: $0, to: place.port) }
+            PortProxyRoute.allCases.dropFirst().compactMap { ways.way(for: client, by: $0, to: place.port) }
         }
         return routes
     }

@@ -74,9 +74,9 @@ extension Driver {
         case .message(.packets, _), .message(.unknown, _): break
         case .message(.workload(let process), _):
             workloadProcess = process
-            startPatience = .now() + .nanoseconds(Int64(Limits.startPatience.nanoseconds))
+            startTimeout = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
             findPorts()
-            door?.programRuns(patience: Now.current().monotonic + Limits.startPatience)
+            door?.programRuns(patience: Now.current().monotonic + Limits.startTimeout)
         case .message(.finish, _): finish()
         case .launcherEnded:
             isOrphan = stage != .stopping && !isSettling
@@ -105,7 +105,7 @@ extension Driver {
             logger.warning("\(error)")
         }
         openEarlyListeners()
-        if let earlyDoorRules { openDoor(earlyDoorRules) }
+        if let earlyPortProxyRules { openPortProxy(earlyPortProxyRules) }
         if network.hasIPv6 { feed(.hasIPv6) }
         for port in core.configuration.servesNamed.sorted() where port.protocol == .tcp { probe(port) }
         becomeReady()

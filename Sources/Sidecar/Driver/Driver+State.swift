@@ -59,7 +59,7 @@ extension Driver {
                 isWitness: core.configuration.consistency == .witness))
         isStateAwaited = true
         // A long log is read while the workload begins, whose first command waits.
-        socketEvents.later(.nanoseconds(Int64(Limits.stateStartPatience.nanoseconds))) { [unowned self] in
+        socketEvents.later(.nanoseconds(Int64(Limits.stateStartTimeout.nanoseconds))) { [unowned self] in
             stateCame()
         }
     }

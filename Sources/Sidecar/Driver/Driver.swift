@@ -106,10 +106,10 @@ final class Driver {
 
     // MARK: Published ports
 
-    var door: Door?
+    var door: PortProxy?
     var publishedSockets: [Int32] = []
     /// Rules that came before the namespaces.
-    var earlyDoorRules: DoorRules?
+    var earlyPortProxyRules: PortProxyRules?
     let standIns = SharedStandIns()
     /// Whether the launch has no program.
     let isGateway: Bool
@@ -163,7 +163,7 @@ final class Driver {
     var network: SidecarNetwork?
     var workloadProcess: Int32?
     /// Until then a port that has never been up is one that the workload is about to open.
-    var startPatience = NIODeadline.distantFuture
+    var startTimeout = NIODeadline.distantFuture
     var portsSeenUp: Set<ServicePort> = []
     var isOrphan = false
     /// `LaunchSpeech`; 0 for a launcher that hasn't said it.

@@ -13,7 +13,7 @@ struct OutsideClient {
 }
 
 extension Driver {
-    func arrived(_ arrival: DoorArrival) {
+    func arrived(_ arrival: PortProxyArrival) {
         guard stage != .stopping, flows.count < flowsMaximum else {
             counters.refusedConnections += 1
             arrival.load.add(-1)

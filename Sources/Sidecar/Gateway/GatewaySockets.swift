@@ -70,6 +70,6 @@ extension Driver {
             return
         }
         gatewaySockets.open.append((line, socket))
-        openDoor(core.doorRules)
+        openPortProxy(core.portProxyRules)
     }
 }

@@ -47,12 +47,12 @@ final class PublishedDatagrams: SocketUser {
     }
 
     private func admits(_ client: Endpoint) -> Bool {
-        let decision = driver.core.doorRules.decision(line, client: client.address)
+        let decision = driver.core.portProxyRules.decision(line, client: client.address)
         if !decision.isAllowed, refused.count < 1_024, refused.insert(client.address).inserted {
-            let report = DoorReport(
+            let report = PortProxyReport(
                 .refused(decision.reason), client: client, port: ServicePort(line.target, .udp),
                 rule: decision.rule, callee: line.callee)
-            driver.feed(.cameToDoor([report]))
+            driver.feed(.cameToPortProxy([report]))
         }
         // Each UDP port has an equal part of the associations.
         return decision.isAllowed

@@ -14,8 +14,8 @@ extension Driver {
         let patience =
             switch max(core.acquaintance, core.audience) {
             case .complete: MonotonicTime.Span.seconds(0)
-            case .unannounced: Limits.calleeAnnouncementPatience
-            case .meeting: Limits.calleeMeetingPatience
+            case .unannounced: Limits.calleeAnnouncementTimeout
+            case .meeting: Limits.calleeMeetingTimeout
             }
         guard .now() < since + .nanoseconds(Int64(patience.nanoseconds)) else { return false }
         let bound = NIOLoopBound(self, eventLoop: loop)
@@ -26,6 +26,6 @@ extension Driver {
 
 extension Limits {
     /// What a program's start waits for the announcements of callees, and for sessions with those announced.
-    static let calleeAnnouncementPatience = MonotonicTime.Span.milliseconds(20)
-    static let calleeMeetingPatience = MonotonicTime.Span.milliseconds(500)
+    static let calleeAnnouncementTimeout = MonotonicTime.Span.milliseconds(20)
+    static let calleeMeetingTimeout = MonotonicTime.Span.milliseconds(500)
 }

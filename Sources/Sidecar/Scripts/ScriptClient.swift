@@ -31,7 +31,7 @@ final class ScriptClient: ScriptEngine {
     ///   - patience: how long a script may take.
     ///   - log: takes what scripts log, with Redis's level, 0 to 3.
     init(
-        starter: any ScriptStarter, patience: MonotonicTime.Span = Limits.scriptPatience,
+        starter: any ScriptStarter, patience: MonotonicTime.Span = Limits.scriptTimeout,
         log: @escaping (Int, String) -> Void
     ) {
         self.starter = starter
@@ -272,7 +272,7 @@ extension Limits {
     /// What one script may execute: about a second of the processor.
     static let scriptInstructionsMaximum: UInt64 = 200_000_000
     /// How long a script may take, whatever it does.
-    static let scriptPatience = MonotonicTime.Span.seconds(5)
+    static let scriptTimeout = MonotonicTime.Span.seconds(5)
     /// What a script is given or gives at once: all its arguments, a command's reply, its own reply.
     static let scriptMessageMaximum = 64 << 20
     /// Address space of the process, so that a script's memory is bounded.

@@ -217,7 +217,7 @@ private final class SplicedSocket: SocketUser {
     var isWatched = false
     var watchesRoom = false
     /// What it hasn't taken yet.
-    var unsent = DoorBuffer()
+    var unsent = PortProxyBuffer()
 
     func ready(_ events: UInt32) { flow.ready(self, events) }
 }

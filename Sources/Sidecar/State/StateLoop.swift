@@ -46,7 +46,7 @@ protocol StateLoopOwner: AnyObject {
     func nextDeadline() -> MonotonicTime?
     /// The workload's `memory`, in bytes.
     var memory: Int { get }
-    /// The loop closes the client, which isn't its own wish.
+    /// The loop closes the client, which isn't its own spec.
     func givenUp(_ client: ClientID, because reason: String)
 }
 
@@ -99,7 +99,7 @@ final class StateLoop: @unchecked Sendable {
 
     static let readBytes = 64 << 10
     /// Milliseconds that what isn't urgent waits at most, and what the connections say.
-    private static let patienceMaximum: Int32 = 1
+    private static let timeoutMaximum: Int32 = 1
     private static let readingLaterMaximum: Int32 = 10
     /// Wanted though the kernel reports them anyway: nothing wanted would take a connection out of the epoll.
     private static let alwaysReported = UInt32(MESH_READY_ERR | MESH_READY_HUP)
@@ -244,7 +244,7 @@ final class StateLoop: @unchecked Sendable {
         defer { lock.unlock() }
         guard inbox.isEmpty else { return 0 }
         (isAsleep, isPatient) = (true, !wantsAll)
-        return wantsAll ? patience : StateLoop.atMost(StateLoop.patienceMaximum, patience)
+        return wantsAll ? patience : StateLoop.atMost(StateLoop.timeoutMaximum, patience)
     }
 
     /// Milliseconds until the owner wants a turn; rounded up, so that it doesn't come too early.
@@ -376,7 +376,7 @@ final class StateLoop: @unchecked Sendable {
             if unsent > memory, idle >= Limits.stateStallLook {
                 owner?.givenUp(connection.client, because: "\(waiting), and all clients' exceed `memory`")
                 drop(connection)
-            } else if !connection.isRead, idle >= Limits.stateStallPatience {
+            } else if !connection.isRead, idle >= Limits.stateStallTimeout {
                 owner?.givenUp(
                     connection.client,
                     because:
@@ -409,5 +409,5 @@ extension Limits {
     /// How often those are looked for who don't read.
     static let stateStallLook = MonotonicTime.Span.seconds(1)
     /// A client that reads no replies, while its requests aren't read either, is closed after this.
-    static let stateStallPatience = MonotonicTime.Span.seconds(30)
+    static let stateStallTimeout = MonotonicTime.Span.seconds(30)
 }

@@ -74,7 +74,7 @@ final class SpanExporter {
             HTTPPost(
                 address: address, authority: endpoint.authority, path: endpoint.path,
                 contentType: "application/x-protobuf", body: FlowSpans.request(records, from: source)
-            ).send(on: loop, patience: Limits.spanPatience) { [self] answer in
+            ).send(on: loop, patience: Limits.spanTimeout) { [self] answer in
                 guard let answer else { return replied(.later, why: "it doesn't answer") }
                 replied(
                     SpanQueue.reply(status: answer.status), why: "it answered \(answer.status)",

@@ -30,7 +30,7 @@ package struct AnnouncementStore: Sendable {
         package let announcement: Announcement
         /// As they came, and as they are relayed.
         package let bytes: [UInt8]
-        package let id: NewsID
+        package let id: UpdateID
         package let expires: MonotonicTime
         /// It says nothing else than the one before it.
         let isRenewal: Bool
@@ -58,7 +58,7 @@ package struct AnnouncementStore: Sendable {
     package struct Burial: Hashable, Sendable {
         package let tombstone: Tombstone
         package let bytes: [UInt8]
-        package let id: NewsID
+        package let id: UpdateID
         package let leaf: [UInt8]
         package let issuer: [UInt8]
         package let topics: [TopicID]
@@ -289,7 +289,7 @@ extension AnnouncementStore {
                 at: now.monotonic)
             memories[announcement.instance]?.topics.insert(announcement.topic)
             entries[announcement.topic, default: [:]][announcement.instance] = Entry(
-                announcement: announcement, bytes: bytes, id: NewsBook.id(of: bytes), expires: expires,
+                announcement: announcement, bytes: bytes, id: UpdateIndex.id(of: bytes), expires: expires,
                 isRenewal: known.map { announcement.renews($0.announcement) } ?? false,
                 arrived: now.monotonic, ageAtArrival: age)
             if known == nil { announcementCount += 1 }
@@ -366,7 +366,7 @@ extension AnnouncementStore {
             tombstone.instance, incarnation: tombstone.incarnation, until: now + Limits.announcementLife,
             at: now)
         let burial = Burial(
-            tombstone: tombstone, bytes: bytes, id: NewsBook.id(of: bytes), leaf: chain.leaf.encoded,
+            tombstone: tombstone, bytes: bytes, id: UpdateIndex.id(of: bytes), leaf: chain.leaf.encoded,
             issuer: chain.issuer.encoded, topics: chain.topics)
         memories[tombstone.instance]?.tombstone = burial
         for topic in memories[tombstone.instance]?.topics ?? [] {

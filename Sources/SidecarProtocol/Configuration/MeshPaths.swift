@@ -143,7 +143,7 @@ package struct MeshPaths: Hashable, Sendable {
 
     package var nodeConfigurationFile: String { config + "/node.yaml" }
 
-    /// A kept workload's own folder: `wish`, the config file that mesh-launch is given, `launch`, `output`.
+    /// A kept workload's own folder: `spec`, the config file that mesh-launch is given, `launch`, `output`.
     package func keptFolder(_ workload: WorkloadName) -> String {
         "\(keptFolder)/\(workload.namespace)/\(workload.name)"
     }

@@ -124,7 +124,7 @@ package struct WorkloadConfiguration: Hashable, Sendable {
     /// How much is kept of what the program says where it has no terminal; nil for nothing.
     package var log: OutputKeeping?
     package var health: HealthCheck?
-    package var restart = Wish.Restart.always
+    package var restart = WorkloadSpec.Restart.always
     package var needs: [Need] = []
     package var schedule = Schedule()
     /// When callers are to find it; nil for as soon as it listens.
@@ -377,7 +377,7 @@ extension WorkloadConfiguration {
         if let item = fields[Key.log] { log = try OutputKeeping(item) }
         if let item = fields[Key.health] { health = try HealthCheck(item) }
         if fields[Key.restart] != nil {
-            guard let restart = Wish.Restart(rawValue: try fields.text(Key.restart, "restart")),
+            guard let restart = WorkloadSpec.Restart(rawValue: try fields.text(Key.restart, "restart")),
                 restart != .always
             else { throw .unexpected(field: "restart") }
             self.restart = restart

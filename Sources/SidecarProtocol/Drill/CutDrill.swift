@@ -89,8 +89,8 @@ package struct CutDrill: Sendable {
 
     /// - Parameter isPermitted: whether the caller knows that it may open the flows.
     package mutating func next(isPermitted: Bool, at now: MonotonicTime) -> Step {
-        guard now - phaseStart < Limits.drillPatience else {
-            return .fail("the canary flows were \(what) for \(Limits.drillPatience.milliseconds) ms")
+        guard now - phaseStart < Limits.drillTimeout else {
+            return .fail("the canary flows were \(what) for \(Limits.drillTimeout.milliseconds) ms")
         }
         switch phase {
         case .preparing:
@@ -176,5 +176,5 @@ extension Limits {
     /// Canary flows at once.
     package static let drillFlowsMaximum = 8
     /// How long one step of a drill may take.
-    package static let drillPatience = MonotonicTime.Span.seconds(5)
+    package static let drillTimeout = MonotonicTime.Span.seconds(5)
 }

@@ -82,7 +82,7 @@ extension ConfigurationGrammar {
     }
 
     /// Docker's words, too.
-    package static func restart(_ text: String) throws(ConfigurationError) -> Wish.Restart {
+    package static func restart(_ text: String) throws(ConfigurationError) -> WorkloadSpec.Restart {
         switch text.lowercased() {
         case "always", "unless-stopped", "yes", "true": return .always
         case "on-failure": return .onFailure

@@ -81,7 +81,7 @@ package struct OrderDisputes: Sendable {
         // Of two of one millisecond all hosts choose the same.
         var isLater = old < new || old == new && known.bytes.lexicographicallyPrecedes(bytes)
         // The same order, in another seal or without one.
-        if old == new, order.wish?.isOutline == true || known.order.wish?.isOutline == true { isLater = true }
+        if old == new, order.spec?.isOutline == true || known.order.spec?.isOutline == true { isLater = true }
         return isLater ? .follow(key: order.key, order, bytes) : .write(key: order.key, known.bytes)
     }
 

@@ -26,7 +26,7 @@ package struct PlacedList: Hashable, Sendable {
     package var works: [Work] = []
     /// Whether the hosts' shared state was heard; else these are those of an earlier time.
     package var isHeard = false
-    /// The last `HostSheet` of each host that was given up since.
+    /// The last `HostStatus` of each host that was given up since.
     package var formerHosts: [[UInt8]] = []
 
     package init() {}
@@ -47,8 +47,8 @@ extension PlacedList {
         for work in works { self.works.append(try Work(work)) }
         (self.isHeard, host) = (isHeard, own)
         for host in hosts {
-            guard case .bytes(let sheet) = host else { throw .unexpected(field: "host") }
-            formerHosts.append(sheet)
+            guard case .bytes(let hostStatus) = host else { throw .unexpected(field: "host") }
+            formerHosts.append(hostStatus)
         }
     }
 }

@@ -13,7 +13,7 @@ import Primitives
 package struct PlacementOrder: Hashable, Sendable {
     package enum Subject: Hashable, Sendable {
         /// - turn: another number starts its programs anew.
-        case run(Wish, isStopped: Bool, turn: UInt64)
+        case run(WorkloadSpec, isStopped: Bool, turn: UInt64)
         case remove(WorkloadName)
         /// `open`, `cordoned` or `drained`, and labels that `hosts:` can name.
         case host(String, duty: String, labels: [String: String])
@@ -51,7 +51,7 @@ package struct PlacementOrder: Hashable, Sendable {
     /// Under which it lies in the state.
     package var key: String {
         switch subject {
-        case .run(let wish, _, _): PlacementOrder.key(of: wish.workload)
+        case .run(let spec, _, _): PlacementOrder.key(of: spec.workload)
         case .remove(let name): PlacementOrder.key(of: name)
         case .host(let name, _, _): PlacementOrder.key(ofHost: name)
         }
@@ -66,12 +66,12 @@ package struct PlacementOrder: Hashable, Sendable {
     package static let removedDuty = "removed"
 
     package var version: UInt64 {
-        guard case .run(let wish, _, let turn) = subject else { return 0 }
-        return wish.version(turn: turn)
+        guard case .run(let spec, _, let turn) = subject else { return 0 }
+        return spec.version(turn: turn)
     }
 
     /// Nil where no workload is to run by it.
-    package var wish: Wish? { if case .run(let wish, _, _) = subject { wish } else { nil } }
+    package var spec: WorkloadSpec? { if case .run(let spec, _, _) = subject { spec } else { nil } }
 
     /// The number of its fallback: the former spec, signed beforehand as the next order. A host on which the new version fails
     /// before it has proved itself puts that in force, and needs no key for it.
@@ -87,7 +87,7 @@ package struct PlacementOrder: Hashable, Sendable {
 
     /// Whether it says something else than another one, apart from stops, restarts and moves of its home.
     package func changesSpec(of other: PlacementOrder) -> Bool {
-        guard let new = wish, let old = other.wish else { return subject != other.subject }
+        guard let new = spec, let old = other.spec else { return subject != other.subject }
         var place = new.place
         (place.home, place.data.epoch) = (old.place.home, old.place.data.epoch)
         place.data.leaseOrigin = old.place.data.leaseOrigin
@@ -187,7 +187,7 @@ extension PlacementOrder {
             else { throw .unexpected(field: "placement order") }
             (signed, certificateBytes) = (try SignedBytes(canonical: first), second)
             try self.init(body: signed.body)
-            guard parts.count == 2 || wish?.isOutline == true else { throw .unexpected(field: "seal") }
+            guard parts.count == 2 || spec?.isOutline == true else { throw .unexpected(field: "seal") }
         } catch { throw .malformed }
         guard let certificate = try? Certificate(canonical: certificateBytes) else { throw .malformed }
         guard domain == bundle.id, certificate.trustDomain == bundle.trustDomain else { throw .otherDomain }
@@ -198,13 +198,13 @@ extension PlacementOrder {
         guard !certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) else { throw .revoked }
         for certificate in [root, certificate] {
             // An outline may be signed long after its order, by a younger key.
-            guard issuedAt >= certificate.notBefore || wish?.isOutline == true,
+            guard issuedAt >= certificate.notBefore || spec?.isOutline == true,
                 issuedAt < certificate.notAfter
             else { throw .outOfTime }
         }
         let isPermitted =
             switch subject {
-            case .run(let wish, _, _): certificate.contents.names.contains { $0.matches(wish.workload) }
+            case .run(let spec, _, _): certificate.contents.names.contains { $0.matches(spec.workload) }
             case .remove(let name): certificate.contents.names.contains { $0.matches(name) }
             // Whoever may place everything also says what hosts are for.
             case .host: certificate.contents.names.contains(IdentityPattern(namespace: .any, name: .any))
@@ -245,10 +245,10 @@ extension PlacementOrder {
 extension PlacementOrder.Subject {
     fileprivate var item: CBOR {
         switch self {
-        case .run(let wish, let isStopped, let turn):
+        case .run(let spec, let isStopped, let turn):
             // Earlier releases refuse an outline, and so never start one.
             .array([
-                .unsigned(wish.isOutline ? 4 : 1), .bytes(wish.encoded()), .bool(isStopped), .unsigned(turn),
+                .unsigned(spec.isOutline ? 4 : 1), .bytes(spec.encoded()), .bool(isStopped), .unsigned(turn),
             ])
         case .remove(let name): .array([.unsigned(2), .text(name.namespace), .text(name.name)])
         case .host(let name, let duty, let labels):
@@ -263,10 +263,10 @@ extension PlacementOrder.Subject {
         guard case .array(let parts) = item else { throw .unexpected(field: "subject") }
         switch (parts.first, parts.count) {
         case (.unsigned(1), 4), (.unsigned(4), 4):
-            guard case .bytes(let bytes) = parts[1], let wish = try? Wish(canonical: bytes),
+            guard case .bytes(let bytes) = parts[1], let spec = try? WorkloadSpec(canonical: bytes),
                 case .bool(let isStopped) = parts[2], case .unsigned(let turn) = parts[3]
             else { throw .unexpected(field: "wish") }
-            self = .run(wish, isStopped: isStopped, turn: turn)
+            self = .run(spec, isStopped: isStopped, turn: turn)
         case (.unsigned(2), 3):
             guard case .text(let namespace) = parts[1], case .text(let name) = parts[2],
                 let workload = try? WorkloadName(namespace: namespace, name: name)

@@ -80,7 +80,7 @@ package struct ProgramSet: Sendable {
         entry.failures += 1
         entry.lastEnd = waitStatus
         let isAgain = !isEnding && entry.program.restart.isDue(after: waitStatus)
-        entry.phase = .idle(due: isAgain ? now + Wish.Restart.pause(after: entry.failures) : nil)
+        entry.phase = .idle(due: isAgain ? now + WorkloadSpec.Restart.pause(after: entry.failures) : nil)
         entries[index] = entry
     }
 
@@ -177,13 +177,13 @@ package struct ProgramSet: Sendable {
     }
 }
 
-extension Wish.Restart {
+extension WorkloadSpec.Restart {
     /// Whether a program is started again after such an end, by the status of wait(2).
     package func isDue(after waitStatus: Int32) -> Bool {
         switch self {
         case .always: true
         case .never: false
-        case .onFailure: !Wish.Restart.isClean(waitStatus)
+        case .onFailure: !WorkloadSpec.Restart.isClean(waitStatus)
         }
     }
 

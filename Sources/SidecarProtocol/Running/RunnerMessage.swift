@@ -39,13 +39,13 @@ package enum RunnerRequest: Hashable, Sendable {
 }
 
 package enum RunnerAnswer: Hashable, Sendable {
-    case list([KeptWorkload])
+    case list([ManagedWorkload])
     case done
     /// What is the matter, and what to do.
     case refused(String, fix: String)
     /// A signed `PlacementOrder`; nil where there is none.
     case order([UInt8]?)
-    /// Their sheets, and whether each host answers.
+    /// Their host statuses, and whether each host answers.
     case hosts([PlacedHost])
     case placed(PlacedList)
     /// Write this into the hosts' shared state; `beat` is only called out there.
@@ -53,15 +53,17 @@ package enum RunnerAnswer: Hashable, Sendable {
 }
 
 package struct PlacedHost: Hashable, Sendable {
-    /// A `HostSheet`.
-    package var sheet: [UInt8]
+    /// A `HostStatus`.
+    package var hostStatus: [UInt8]
     package var isAlive: Bool
 
-    package init(sheet: [UInt8], isAlive: Bool) { (self.sheet, self.isAlive) = (sheet, isAlive) }
+    package init(hostStatus: [UInt8], isAlive: Bool) {
+        (self.hostStatus, self.isAlive) = (hostStatus, isAlive)
+    }
 }
 
 /// One workload that a runner keeps.
-package struct KeptWorkload: Hashable, Sendable {
+package struct ManagedWorkload: Hashable, Sendable {
     package enum State: String, Sendable {
         case running
         case ending
@@ -142,7 +144,7 @@ extension RunnerRequest {
         let item: CBOR =
             switch self {
             case .list: .array([.unsigned(1)])
-            case .keep(let wish, let restarts): .array([.unsigned(2), .bytes(wish), .bool(restarts)])
+            case .keep(let spec, let restarts): .array([.unsigned(2), .bytes(spec), .bool(restarts)])
             case .forget(let name): about(5, name)
             case .restart(let slot): .array([.unsigned(120), slot.item])
             case .takePart: .array([.unsigned(6)])
@@ -166,10 +168,10 @@ extension RunnerRequest {
         switch (kind, parts.count) {
         case (1, 1): self = .list
         case (2, 3):
-            guard case .bytes(let wish) = parts[1], case .bool(let restarts) = parts[2] else {
+            guard case .bytes(let spec) = parts[1], case .bool(let restarts) = parts[2] else {
                 throw .unexpected(field: "wish")
             }
-            self = .keep(wish, restarts: restarts)
+            self = .keep(spec, restarts: restarts)
         case (120, 2): self = .restart(try Slot(parts[1]))
         case (6, 1): self = .takePart
         case (9, 1): self = .hosts
@@ -218,7 +220,9 @@ extension RunnerAnswer {
             case .refused(let why, let fix): .array([.unsigned(3), .text(why), .text(fix)])
             case .order(let order): .array([.unsigned(4), order.map { .bytes($0) } ?? .null])
             case .hosts(let hosts):
-                .array([.unsigned(5), .array(hosts.map { .array([.bytes($0.sheet), .bool($0.isAlive)]) })])
+                .array([
+                    .unsigned(5), .array(hosts.map { .array([.bytes($0.hostStatus), .bool($0.isAlive)]) }),
+                ])
             case .tell(let key, let value): .array([.unsigned(7), .text(key), .bytes(value)])
             case .placed(let list): .array([.unsigned(8), list.item])
             }
@@ -230,8 +234,8 @@ extension RunnerAnswer {
         switch (parts.first, parts.count) {
         case (.unsigned(1), 2):
             guard case .array(let items) = parts[1] else { throw .unexpected(field: "list") }
-            var kept: [KeptWorkload] = []
-            for item in items { kept.append(try KeptWorkload(item)) }
+            var kept: [ManagedWorkload] = []
+            for item in items { kept.append(try ManagedWorkload(item)) }
             self = .list(kept)
         case (.unsigned(2), 1): self = .done
         case (.unsigned(3), 3):
@@ -258,16 +262,16 @@ extension RunnerAnswer {
         guard case .array(let items) = item else { throw .unexpected(field: "hosts") }
         var hosts: [PlacedHost] = []
         for item in items {
-            guard case .array(let parts) = item, parts.count >= 2, case .bytes(let sheet) = parts[0],
+            guard case .array(let parts) = item, parts.count >= 2, case .bytes(let hostStatus) = parts[0],
                 case .bool(let isAlive) = parts[1]
             else { throw .unexpected(field: "host") }
-            hosts.append(PlacedHost(sheet: sheet, isAlive: isAlive))
+            hosts.append(PlacedHost(hostStatus: hostStatus, isAlive: isAlive))
         }
         return hosts
     }
 }
 
-extension KeptWorkload {
+extension ManagedWorkload {
     fileprivate var item: CBOR {
         var fields = CBORFields()
         fields[0] = .text(workload.namespace)

@@ -18,7 +18,7 @@ package struct WorkloadProgram: Hashable, Sendable {
     package var environment: [String] = []
     /// Seen from where the workload begins; nil for there.
     package var folder: String?
-    package var restart = Wish.Restart.always
+    package var restart = WorkloadSpec.Restart.always
     /// What it has of an image of its own; without a name, it has the workload's files.
     package var image = ImageSettings()
     /// Of that image.
@@ -90,7 +90,7 @@ extension WorkloadProgram {
             return texts
         }
         guard case .array(let parts) = item, parts.count >= 5, case .text(let name) = parts[0],
-            case .text(let word) = parts[4], let restart = Wish.Restart(rawValue: word)
+            case .text(let word) = parts[4], let restart = WorkloadSpec.Restart(rawValue: word)
         else { throw .unexpected(field: "programs") }
         self.init(name: name, command: try texts(parts[1]))
         environment = try texts(parts[2])

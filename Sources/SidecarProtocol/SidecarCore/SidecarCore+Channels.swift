@@ -205,7 +205,7 @@ extension SidecarCore {
             endpoints: announcement.ownEndpoints, staticKey: announcement.staticKey, workload: workload,
             topic: announcement.topic, versions: announcement.versions)
         target.relays = relays(of: provider, turn: channels.listeners[id]?.failures ?? 0)
-        target.relayPatience = Limits.callPatience
+        target.relayTimeout = Limits.callTimeout
         effects.append(.dial(link, target))
     }
 

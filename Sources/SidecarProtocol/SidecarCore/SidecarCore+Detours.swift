@@ -75,7 +75,7 @@ extension SidecarCore {
             workload: configuration.workload, topic: topic, versions: announcement.versions)
         if !isDirect {
             target.relays = relays(of: replica.provider, turn: replica.failures &+ replica.dialsBeside)
-            target.relayPatience = Limits.callPatience
+            target.relayTimeout = Limits.callTimeout
         }
         effects.append(.dial(link, target))
     }

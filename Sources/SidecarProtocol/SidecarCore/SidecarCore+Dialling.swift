@@ -66,7 +66,7 @@ extension SidecarCore {
         if !isDirect {
             target.relays = relays(of: provider, turn: provider.failures)
             target.awaitsCall = mayAsk(provider)
-            target.relayPatience = target.awaitsCall ? Limits.relayPatience : Limits.callPatience
+            target.relayTimeout = target.awaitsCall ? Limits.relayTimeout : Limits.callTimeout
             considerCall(name, instance)
         }
         effects.append(.dial(id, target))

@@ -6,7 +6,7 @@ package struct DialTarget: Hashable, Sendable {
     package var endpoints: [Endpoint]
     /// Tried once the others have had so much time, or at once where they have failed and nothing else is awaited.
     package var relays: [Endpoint] = []
-    package var relayPatience = MonotonicTime.Span.seconds(0)
+    package var relayTimeout = MonotonicTime.Span.seconds(0)
     /// Somebody may connect instead.
     package var awaitsCall = false
     package var staticKey: X25519PublicKey
@@ -87,7 +87,7 @@ extension SidecarCore {
         case allowEgressRange(EgressRange, until: MonotonicTime?)
         case revokeEgressRange(EgressRange)
         /// Take connections from outside the mesh by these rules, and end those that they no longer allow.
-        case openDoor(DoorRules)
+        case openPortProxy(PortProxyRules)
         /// See where the workload listens, and hand in `listens`.
         case findPorts
         /// See whether the workload listens on the port. Its program mustn't notice: no connection is made for it.

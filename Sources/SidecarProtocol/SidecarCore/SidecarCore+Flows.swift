@@ -199,7 +199,7 @@ extension SidecarCore {
             startingPorts[port] = now.monotonic
             return sendAllVerdicts()
         }
-        guard now.monotonic - since >= Limits.startPatience else { return }
+        guard now.monotonic - since >= Limits.startTimeout else { return }
         startingPorts[port] = nil
         downPorts.insert(port)
         sendAllVerdicts()

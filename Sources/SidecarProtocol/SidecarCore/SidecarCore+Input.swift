@@ -85,7 +85,7 @@ extension SidecarCore {
         /// The answer to `Effect.sayWhenSeen`.
         case portsSeen(LinkID)
         /// Clients from outside the mesh came, were refused, or are gone.
-        case cameToDoor([DoorReport])
+        case cameToPortProxy([PortProxyReport])
         /// A client connected, or sent its first datagram, to a published port that leads to a callee.
         case clientCame(FlowHandle, Endpoint, by: Publication)
         /// The program is about to be ended, and another instance takes its place.

@@ -107,7 +107,7 @@ extension SidecarCore {
             return false
         }
         guard let since = portsAwaitedSince else { return true }
-        return now.monotonic - since < Limits.startPatience
+        return now.monotonic - since < Limits.startTimeout
     }
 
     /// Often while somebody waits for a port and while the program is young, else now and then; never while nobody is

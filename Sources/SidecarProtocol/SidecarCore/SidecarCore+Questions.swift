@@ -134,7 +134,7 @@ extension Limits {
     /// Connections that wait for one callee's word on its ports.
     package static let heldDialsMaximum = 1_024
     /// How long they wait for a callee that says nothing: as long as a program may take to open its first port.
-    static let questionSpan = startPatience
+    static let questionSpan = startTimeout
     /// What an earlier release is given to look, after it has said what it knew.
     static let secondAnswerSpan = MonotonicTime.Span.milliseconds(20)
 }

@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   dial ──(nothing for `callPatience`)──▶ ask for a call ──▶ the callee connects ──▶ the handshake, begun here
+//   dial ──(nothing for `callTimeout`)──▶ ask for a call ──▶ the callee connects ──▶ the handshake, begun here
 //     └──(nothing for longer)──▶ the callee's relays, which the same dial tries last
 //
 //   A request is made only where others can connect to this host. Relays are the callee's, and hosts that this one reaches
@@ -39,7 +39,7 @@ extension SidecarCore {
         guard let provider = callees[name]?.providers[instance], mayAsk(provider),
             timers[.call(name, instance)] == nil
         else { return }
-        let pause = min(Limits.callPatience * (1 << min(provider.requests * 2, 16)), Limits.callPauseMaximum)
+        let pause = min(Limits.callTimeout * (1 << min(provider.requests * 2, 16)), Limits.callPauseMaximum)
         timers.set(.call(name, instance), at: now.monotonic + pause)
     }
 
@@ -231,10 +231,10 @@ extension IPAddress {
 
 extension Limits {
     /// A dial that has led to nothing for so long: the callee is asked to connect. Doubled twice each time.
-    static let callPatience = MonotonicTime.Span.milliseconds(250)
+    static let callTimeout = MonotonicTime.Span.milliseconds(250)
     static let callPauseMaximum = MonotonicTime.Span.seconds(60)
-    /// What a call back is given before a relay is tried; without one relays have their turn after `callPatience`.
-    static let relayPatience = MonotonicTime.Span.milliseconds(1_000)
+    /// What a call back is given before a relay is tried; without one relays have their turn after `callTimeout`.
+    static let relayTimeout = MonotonicTime.Span.milliseconds(1_000)
     /// How often a direct way is looked for, where there is a relayed one: doubled each time.
     static let betterWayPause = MonotonicTime.Span.seconds(5)
     static let betterWayPauseMaximum = MonotonicTime.Span.seconds(300)

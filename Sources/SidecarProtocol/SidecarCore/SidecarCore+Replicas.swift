@@ -69,7 +69,7 @@ extension SidecarCore {
             timers.remove(.redialReplica(id))
             connectReplica(id)
         } else {
-            timers.set(.redialReplica(id), at: now.monotonic + Limits.replicaDialPatience)
+            timers.set(.redialReplica(id), at: now.monotonic + Limits.replicaDialTimeout)
         }
     }
 
@@ -302,7 +302,7 @@ extension Limits {
     /// Replicas of a strong state that vote.
     package static let stateReplicasMaximum: UInt64 = 9
     /// What the higher of two instances gives the lower for its dial.
-    package static let replicaDialPatience = MonotonicTime.Span.seconds(1)
+    package static let replicaDialTimeout = MonotonicTime.Span.seconds(1)
     /// A partition isn't over for replicas before they are dialled. So the pause between dials stays short at first, and
     /// then grows with the time for which the other has been away.
     package static let replicaRedialDelay = MonotonicTime.Span.milliseconds(250)

@@ -69,7 +69,7 @@ extension SidecarCore {
         hearing.moved = moved(on: link)
         links[id]?.hearing = hearing
         ask(id, callee.interest, 0)
-        timers.set(.word(id), at: now.monotonic + Limits.wordPatience)
+        timers.set(.word(id), at: now.monotonic + Limits.wordTimeout)
     }
 
     mutating func wordDue(_ id: LinkID) {
@@ -87,7 +87,7 @@ extension SidecarCore {
         if after.received != before.received || isFull && link.hearing.delays < delaysMaximum {
             links[id]?.hearing.moved = after
             links[id]?.hearing.delays += 1
-            return timers.set(.word(id), at: now.monotonic + Limits.wordPatience)
+            return timers.set(.word(id), at: now.monotonic + Limits.wordTimeout)
         }
         becameMute(id)
     }
@@ -193,7 +193,7 @@ extension Limits {
     static let quietSpan = MonotonicTime.Span.seconds(1)
     /// How long a flow's session may say nothing until it is asked to, and how long then.
     static let wordSpan = MonotonicTime.Span.milliseconds(300)
-    static let wordPatience = MonotonicTime.Span.milliseconds(700)
+    static let wordTimeout = MonotonicTime.Span.milliseconds(700)
     /// What moves within that time where a path lives, and is full.
     static let movingBytes: UInt64 = 65_536
 }

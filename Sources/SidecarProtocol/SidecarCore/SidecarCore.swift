@@ -118,7 +118,7 @@ package struct SidecarCore {
     /// Those of `gatewayPorts` at which the program listens.
     var openGatewayPorts: Set<ServicePort> = []
     /// What the door decides by.
-    package internal(set) var doorRules = DoorRules()
+    package internal(set) var portProxyRules = PortProxyRules()
     /// What they were made of: the epoch of decisions, whether records were kept, and the newest beacon.
     private var doorBasis: (DecisionEpoch, Bool, MonotonicTime?)?
 
@@ -255,7 +255,7 @@ package struct SidecarCore {
         case .stateBegan: stateBegan()
         case .stateEnded: stateEnded()
         case .replicate(let message, let replica): replicate(message, to: replica)
-        case .cameToDoor(let reports): cameToDoor(reports)
+        case .cameToPortProxy(let reports): cameToPortProxy(reports)
         case .clientCame(let flow, let client, let line): clientCame(flow, client, by: line)
         case .leaving: beginLeaving()
         case .listens(let listeners): listens(on: listeners)

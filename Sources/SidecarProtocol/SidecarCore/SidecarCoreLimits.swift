@@ -22,7 +22,7 @@ extension Limits {
     /// An instance that leaves a flow unanswered for so long loses it to another.
     package static let answerSpan = MonotonicTime.Span.seconds(1)
     /// How long after its start a workload may take to open a port; a delivery waits for it.
-    package static let startPatience = MonotonicTime.Span.seconds(5)
+    package static let startTimeout = MonotonicTime.Span.seconds(5)
     /// How often a port is looked at that the program has yet to open.
     package static let startingProbeInterval = MonotonicTime.Span.milliseconds(100)
     package static let redialDelayFirst = MonotonicTime.Span.milliseconds(10)

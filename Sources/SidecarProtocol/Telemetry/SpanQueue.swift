@@ -111,5 +111,5 @@ extension Limits {
     /// The longest pause that a collector may ask for.
     package static let spanWaitMaximum = MonotonicTime.Span.seconds(3600)
     /// How long a collector may take for a connection, or an answer.
-    package static let spanPatience = MonotonicTime.Span.seconds(10)
+    package static let spanTimeout = MonotonicTime.Span.seconds(10)
 }

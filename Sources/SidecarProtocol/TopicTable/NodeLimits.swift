@@ -32,9 +32,9 @@ extension Limits {
     /// Nodes that a launch starts in vain before it believes what they complain of.
     package static let nodeStartsMaximum = 2
     /// How long the first certificate is waited for: less than a launch waits for its sidecar.
-    package static let firstCertificatePatience = MonotonicTime.Span.seconds(25)
+    package static let firstCertificateTimeout = MonotonicTime.Span.seconds(25)
     /// And a renewed one, which is asked for again.
-    package static let certificatePatience = MonotonicTime.Span.seconds(10)
+    package static let certificateTimeout = MonotonicTime.Span.seconds(10)
     /// Before a sidecar that finds no node has one started; doubled each time. While a launch waits for it, and
     /// under a program that runs, where all sidecars of a host may miss it at once.
     package static let nodeRequestDelay = MonotonicTime.Span.milliseconds(100)

@@ -24,7 +24,7 @@ package enum ClientMessage: Hashable, Sendable {
     case status
     /// `mesh node reload`: take the config file over. Answered by `status`, or `refused`.
     case reload
-    /// About the signed policy: its head, a wish for it, a part of it, a beacon.
+    /// About the signed policy: its head, a spec for it, a part of it, a beacon.
     case policy(PolicyMessage)
     /// `mesh invite`: who knows the secret may ask to join, for a while. Answered by `status`, or `refused`.
     case invite(InvitationSecret, for: MonotonicTime.Span)

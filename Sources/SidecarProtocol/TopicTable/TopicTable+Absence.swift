@@ -18,9 +18,9 @@ extension TopicTable {
         /// Former neighbours, and when each is tried.
         var sought: [String: MonotonicTime] = [:]
         /// The last words of hosts that this one can't find.
-        var missed: [String: NewsID] = [:]
+        var missed: [String: UpdateID] = [:]
         /// By such a word, the hosts that miss its speaker.
-        var witnesses: [NewsID: Set<String>] = [:]
+        var witnesses: [UpdateID: Set<String>] = [:]
         var nextAnswer = MonotonicTime(nanoseconds: 0)
 
         var nextDeadline: MonotonicTime? { sought.values.min() }
@@ -99,7 +99,7 @@ extension KnownHost {
     /// Of the announcement's extensions: ids of other hosts' last words.
     package static let missedKey = "missed"
 
-    static func missed(by host: Announcement) -> Set<NewsID> {
+    static func missed(by host: Announcement) -> Set<UpdateID> {
         let ids = try? OverlayMessage.unpacked(host.extensions[missedKey] ?? [])
         return Set(ids?.prefix(Limits.missedHostsMaximum) ?? [])
     }

@@ -24,7 +24,7 @@ extension TopicTable {
     }
 
     /// Believed by its signatures, as what a neighbour says is. Strangers' noise isn't logged.
-    mutating func greeted(_ greeting: HostGreeting, at now: Now, effects: inout [Effect]) {
+    mutating func greeted(_ greeting: LANAnnouncement, at now: Now, effects: inout [Effect]) {
         guard (try? store?.admit(leaf: greeting.leaf, issuer: greeting.issuer, at: now)) != nil,
             case .stored(let announcement)? = store?.accept(greeting.announcement, at: now)
         else { return }

@@ -6,7 +6,7 @@
 //   a workload's announcement ──▶ neighbours that listen to its topic; all neighbours, where a host does that is none
 //
 //   So hosts in the middle pass on what those behind them want, as everybody knows what everybody wants, and a ring of
-//   hosts keeps nobody's wish alive. Hosts, ends and policies go to all.
+//   hosts keeps nobody's spec alive. Hosts, ends and policies go to all.
 //
 //   A neighbour that never says what it listens to, as one of release 0.1.0, listens to everything, and so does this host
 //   for its sake.

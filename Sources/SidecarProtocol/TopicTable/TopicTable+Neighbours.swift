@@ -4,7 +4,7 @@
 //
 //   A neighbour is told, when it comes, what is known: the hosts, every tombstone, and on the topics that it listens
 //   to (TopicTable+Listening) what this host's own instances announce, and what was heard of others; then each
-//   change. In large domains it is told what it lacks (TopicTable+News). What it says in turn is verified as if it came from this host, stored, handed to the subscribers here and
+//   change. In large domains it is told what it lacks (TopicTable+Updates). What it says in turn is verified as if it came from this host, stored, handed to the subscribers here and
 //   relayed to the other neighbours: once, since what is known already, or older, goes no further. So a ring of nodes
 //   carries each announcement once along each connection.
 //
@@ -95,7 +95,7 @@ extension TopicTable {
             relay(announcement, bytes, except: nil, effects: &effects)
             tellNeighbours(of: announcement, except: neighbour, at: now, effects: &effects)
         case .refused(.buried)?, .refused(.replaced)?, .stale?:
-            repeated(NewsBook.id(of: bytes), from: neighbour, at: now, effects: &effects)
+            repeated(UpdateIndex.id(of: bytes), from: neighbour, at: now, effects: &effects)
             guard let instance = (try? Announcement(canonical: bytes))?.instance else { return }
             tellEnd(of: instance, to: neighbour, effects: &effects)
         case nil: break
@@ -119,7 +119,7 @@ extension TopicTable {
             }
             guard let chain = store?.chain(tombstone.certificateHash) else { return }
             guard let burial = try store?.bury(bytes, chain: chain, at: now.monotonic) else {
-                return repeated(NewsBook.id(of: bytes), from: neighbour, at: now, effects: &effects)
+                return repeated(UpdateIndex.id(of: bytes), from: neighbour, at: now, effects: &effects)
             }
             tell(burial, effects: &effects)
             tellNeighbours(of: burial, except: neighbour, at: now, effects: &effects)

@@ -14,7 +14,7 @@
 //   shell is told, and removes the instance's folder if its launcher is gone too.
 //
 //   Files: AnnouncementStore (what is believed), TopicTable+Registration, TopicTable+Topics,
-//   TopicTable+Neighbours, TopicTable+News, TopicTable+Listening, TopicTable+Hosts, TopicTable+Absence,
+//   TopicTable+Neighbours, TopicTable+Updates, TopicTable+Listening, TopicTable+Hosts, TopicTable+Absence,
 //   TopicTable+Reach, TopicTable+Policy.
 
 import Primitives
@@ -51,7 +51,7 @@ package struct TopicTable: Sendable {
         /// What this node says of its host, and under which certificate.
         case announceHost([UInt8], CertificateChain)
         /// What another host has said on the local network.
-        case greeted(HostGreeting)
+        case greeted(LANAnnouncement)
         /// A neighbour's host, by its certificate: it has come, or gone.
         case hostIsLinked(String, issuerKeyID: [UInt8], Bool)
         /// A host has told its time.
@@ -134,7 +134,7 @@ package struct TopicTable: Sendable {
         var owner: Client
         var incarnation: UInt64
         var chain: AnnouncementStore.Chain
-        /// Nil once it was published at the instance's own wish.
+        /// Nil once it was published at the instance's own spec.
         var tombstone: [UInt8]?
         var topics: Set<TopicID>
         var folder: String
@@ -163,7 +163,7 @@ package struct TopicTable: Sendable {
     var subscribers: [TopicID: Set<Client>] = [:]
     var neighbours: [Neighbour: NeighbourState] = [:]
     var listening = Listening()
-    var news = NewsBook()
+    var news = UpdateIndex()
     /// Nil before the trust domain is known.
     var policy: PolicyExchange<PolicyPeer>?
     var bundle: TrustBundle?

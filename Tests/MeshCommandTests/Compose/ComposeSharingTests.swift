@@ -82,12 +82,13 @@ struct ComposeSharingTests {
         #expect(
             workload.networks.map(\.isNamed) == [false, true, true]
                 && workload.networks[1].aliases == ["a", "c", "x"])
-        let plain = Wish(
+        let plain = WorkloadSpec(
             workload: workload.configuration.workload, configuration: [], source: "", folder: "/")
         var spec = plain
         spec.networks = workload.networks
         #expect(
-            try Wish(canonical: spec.encoded()) == spec && spec.version(turn: 0) == plain.version(turn: 0))
+            try WorkloadSpec(canonical: spec.encoded()) == spec
+                && spec.version(turn: 0) == plain.version(turn: 0))
     }
 
     @Test("only a number from 1 on behind a dot names an instance")

@@ -66,11 +66,11 @@ import Testing
         for socket in ["use_api_socket: true", "volumes: [\"/run/user/1000/podman/podman.sock:/s\"]"] {
             #expect(try plan(socket).last == ["x=1", "com.docker.compose.service=b"])
         }
-        var wish = Wish(
+        var spec = WorkloadSpec(
             workload: try Self.container().slot.workload, configuration: [], source: "", folder: "/")
-        let version = wish.version(turn: 0)
-        wish.labels = ["x=1"]
-        #expect(try Wish(canonical: wish.encoded()) == wish && wish.version(turn: 0) == version)
+        let version = spec.version(turn: 0)
+        spec.labels = ["x=1"]
+        #expect(try WorkloadSpec(canonical: spec.encoded()) == spec && spec.version(turn: 0) == version)
     }
 }
 

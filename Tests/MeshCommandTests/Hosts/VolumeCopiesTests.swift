@@ -10,43 +10,48 @@ struct VolumeCopiesTests {
     private let database = try! WorkloadName(namespace: "shop", name: "db")
     private let now = 100_000
 
-    private func sheet(_ host: String, usedAt time: UInt64?, runs: Bool = false) -> HostSheet {
-        var sheet = HostSheet(host: host, begun: 1)
-        sheet.volumes = ["shop/data"]
-        sheet.details.volumeTimes["shop/data"] = time
-        if runs { sheet.claims[Slot(database)] = HostSheet.Claim(epoch: 1, version: 1, standing: .ready) }
-        return sheet
+    private func hostStatus(_ host: String, usedAt time: UInt64?, runs: Bool = false) -> HostStatus {
+        var hostStatus = HostStatus(host: host, begun: 1)
+        hostStatus.volumes = ["shop/data"]
+        hostStatus.details.volumeTimes["shop/data"] = time
+        if runs {
+            hostStatus.claims[Slot(database)] = HostStatus.Assignment(epoch: 1, version: 1, standing: .ready)
+        }
+        return hostStatus
     }
 
     private func copies(
-        _ hosts: [(HostSheet, Bool)], former: [HostSheet] = [], seen: [String: Int] = [:], home: String = ""
+        _ hosts: [(HostStatus, Bool)], former: [HostStatus] = [], seen: [String: Int] = [:], home: String = ""
     ) -> VolumeCopies {
         VolumeCopies(
             of: ["shop/data"], users: [database],
-            on: hosts.map { DomainHosts.Host(sheet: $0.0, isAlive: $0.1) } + [
-                DomainHosts.Host(sheet: HostSheet(host: "empty", begun: 1), isAlive: true)
+            on: hosts.map { DomainHosts.Host(hostStatus: $0.0, isAlive: $0.1) } + [
+                DomainHosts.Host(hostStatus: HostStatus(host: "empty", begun: 1), isAlive: true)
             ], former: former, seen: seen, home: home, now: now)
     }
 
     @Test("the one that a program uses is the newest, up to when its host was seen last")
     func newest() {
-        let running = copies([(sheet("a", usedAt: 90_000), true), (sheet("b", usedAt: 10, runs: true), true)])
+        let running = copies([
+            (hostStatus("a", usedAt: 90_000), true), (hostStatus("b", usedAt: 10, runs: true), true),
+        ])
         #expect(running.all.map(\.host) == ["b", "a"] && running.all[0].usedAt == now)
         // Its host died, and another copy was in use after that began there.
         let dead = copies(
-            [(sheet("a", usedAt: 90_000), true), (sheet("b", usedAt: 80_000, runs: true), false)],
+            [(hostStatus("a", usedAt: 90_000), true), (hostStatus("b", usedAt: 80_000, runs: true), false)],
             seen: ["b": 99_000])
         #expect(dead.all.map(\.host) == ["b", "a"] && dead.all[0].usedAt == 99_000)
         #expect(dead.living(but: "b")?.host == "a")
-        let off = copies([(sheet("a", usedAt: 90_000), true)], former: [sheet("d", usedAt: 95_000)])
+        let off = copies([(hostStatus("a", usedAt: 90_000), true)], former: [hostStatus("d", usedAt: 95_000)])
         #expect(off.all.first == VolumeCopies.Copy(host: "d", standing: .off, usedAt: 95_000))
     }
 
     @Test("one of an unknown age is the oldest, and of several the former home's comes first")
     func unknown() {
-        let known = copies([(sheet("a", usedAt: nil), true), (sheet("b", usedAt: 3), true)])
+        let known = copies([(hostStatus("a", usedAt: nil), true), (hostStatus("b", usedAt: 3), true)])
         #expect(known.all.map(\.host) == ["b", "a"])
-        let equal = copies([(sheet("a", usedAt: nil), true), (sheet("b", usedAt: nil), true)], home: "b")
+        let equal = copies(
+            [(hostStatus("a", usedAt: nil), true), (hostStatus("b", usedAt: nil), true)], home: "b")
         #expect(equal.all.map(\.host) == ["b", "a"])
         #expect(equal.typedAge(of: equal.all[0]) == "any")
     }
@@ -56,7 +61,8 @@ struct VolumeCopiesTests {
         arguments: [(0, "10m"), (300, "20m"), (5_399, "100m"), (5_400, "2h"), (172_800, "3d")])
     func ages(seconds: Int, typed: String) throws {
         let copies = VolumeCopies(
-            of: ["shop/data"], users: [], on: [DomainHosts.Host(sheet: sheet("a", usedAt: 1), isAlive: true)],
+            of: ["shop/data"], users: [],
+            on: [DomainHosts.Host(hostStatus: hostStatus("a", usedAt: 1), isAlive: true)],
             former: [], seen: [:], home: "", now: 1 + seconds)
         let copy = copies.all[0]
         #expect(copies.typedAge(of: copy) == typed)
@@ -65,19 +71,19 @@ struct VolumeCopiesTests {
         #expect(throws: Complaint.self) { try copies.isAccepted(copy, by: "soon") }
     }
 
-    private func holder(_ host: String, from source: String, epoch: UInt64 = 0, at time: UInt64) -> HostSheet
+    private func holder(_ host: String, from source: String, epoch: UInt64 = 0, at time: UInt64) -> HostStatus
     {
         var record = VolumeRecord(volumes: ["shop/data"], epoch: epoch)
         (record.source, record.time) = (source, time * 1_000)
-        var sheet = HostSheet(host: host, begun: 1)
-        (sheet.details.volumeRecords, sheet.details.copiesVolumes) = ([record], true)
-        return sheet
+        var hostStatus = HostStatus(host: host, begun: 1)
+        (hostStatus.details.volumeRecords, hostStatus.details.copiesVolumes) = ([record], true)
+        return hostStatus
     }
 
-    private func home(_ host: String, epoch: UInt64, usedAt time: UInt64) -> HostSheet {
-        var sheet = sheet(host, usedAt: time)
-        sheet.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: epoch)]
-        return sheet
+    private func home(_ host: String, epoch: UInt64, usedAt time: UInt64) -> HostStatus {
+        var hostStatus = hostStatus(host, usedAt: time)
+        hostStatus.details.volumeRecords = [VolumeRecord(volumes: ["shop/data"], epoch: epoch)]
+        return hostStatus
     }
 
     @Test("a higher epoch is newer whatever the clocks say, and no copy is newer than its volume")
@@ -105,23 +111,23 @@ struct VolumeCopiesTests {
     @Test("services that share volumes are one group, whose copies go to hosts that its files permit")
     func groups() throws {
         func member(_ name: String, _ volumes: String...) throws -> VolumeGroup.Member {
-            var wish = Wish(
+            var spec = WorkloadSpec(
                 workload: try WorkloadName(namespace: "shop", name: name), configuration: [], source: "",
                 folder: "/")
-            (wish.volumes, wish.place.home) = (volumes.map { "shop/" + $0 }, "a")
-            wish.place.conditions = [PlaceSettings.Condition(label: "host", value: "barred", isWanted: false)]
-            return VolumeGroup.Member(wish: wish, isStopped: false, turn: 0)
+            (spec.volumes, spec.place.home) = (volumes.map { "shop/" + $0 }, "a")
+            spec.place.conditions = [PlaceSettings.Condition(label: "host", value: "barred", isWanted: false)]
+            return VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
         }
         let groups = VolumeGroup.all(of: [
             try member("db", "data"), try member("lone", "own"), try member("web", "files"),
             try member("both", "data", "files"),
         ])
         #expect(groups.map(\.volumes) == [["shop/own"], ["shop/data", "shop/files"]])
-        var sheets = ["a", "b", "barred", "drained", "released"].map { HostSheet(host: $0, begun: 1) }
-        for index in 0..<4 { sheets[index].details.copiesVolumes = true }
-        sheets[3].duty = .drained
-        let hosts = (sheets + [holder("z", from: "a", at: 1)]).map {
-            DomainHosts.Host(sheet: $0, isAlive: true)
+        var hostStatuses = ["a", "b", "barred", "drained", "released"].map { HostStatus(host: $0, begun: 1) }
+        for index in 0..<4 { hostStatuses[index].details.copiesVolumes = true }
+        hostStatuses[3].duty = .drained
+        let hosts = (hostStatuses + [holder("z", from: "a", at: 1)]).map {
+            DomainHosts.Host(hostStatus: $0, isAlive: true)
         }
         #expect(groups[1].candidates(among: hosts) == ["z", "b"])
     }

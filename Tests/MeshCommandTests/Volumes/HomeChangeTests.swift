@@ -7,19 +7,19 @@ import Testing
 
 @Suite("Orders that give data another home")
 struct HomeChangeTests {
-    private func spec(home: String, epoch: UInt64 = 0, takesOver: Bool = true) throws -> Wish {
-        var wish = Wish(
+    private func spec(home: String, epoch: UInt64 = 0, takesOver: Bool = true) throws -> WorkloadSpec {
+        var spec = WorkloadSpec(
             workload: try WorkloadName(namespace: "shop", name: "db"), configuration: [], source: "",
             folder: "/")
-        wish.volumes = ["shop/data", "shop/log"]
-        (wish.place.home, wish.place.data.epoch, wish.place.data.takesOver) = (home, epoch, takesOver)
-        return wish
+        spec.volumes = ["shop/data", "shop/log"]
+        (spec.place.home, spec.place.data.epoch, spec.place.data.takesOver) = (home, epoch, takesOver)
+        return spec
     }
 
-    private func sent(_ wish: Wish, after last: Wish?) throws -> Wish {
-        let subject = PlacementOrder.Subject.run(wish, isStopped: false, turn: 0).continuingLease(of: last)
-        let sent = try #require(PlacementOrder(domain: nil, issuedAt: KeyFiles.now(), subject: subject).wish)
-        #expect(try Wish(canonical: sent.encoded()) == sent)
+    private func sent(_ spec: WorkloadSpec, after last: WorkloadSpec?) throws -> WorkloadSpec {
+        let subject = PlacementOrder.Subject.run(spec, isStopped: false, turn: 0).continuingLease(of: last)
+        let sent = try #require(PlacementOrder(domain: nil, issuedAt: KeyFiles.now(), subject: subject).spec)
+        #expect(try WorkloadSpec(canonical: sent.encoded()) == sent)
         return sent
     }
 
@@ -38,14 +38,14 @@ struct HomeChangeTests {
     @Test("a stale order gives way only to one host that answers, and has all volumes in a later epoch")
     func laterData() throws {
         func host(_ name: String, _ epochs: [UInt64], isAlive: Bool = true) -> DomainHosts.Host {
-            var sheet = HostSheet(host: name, begun: 1)
-            sheet.details.volumeRecords = zip(["shop/data", "shop/log"], epochs).map {
+            var hostStatus = HostStatus(host: name, begun: 1)
+            hostStatus.details.volumeRecords = zip(["shop/data", "shop/log"], epochs).map {
                 VolumeRecord(volumes: [$0], epoch: $1)
             }
-            return DomainHosts.Host(sheet: sheet, isAlive: isAlive)
+            return DomainHosts.Host(hostStatus: hostStatus, isAlive: isAlive)
         }
         let group = VolumeGroup(members: [
-            .init(wish: try spec(home: "a", epoch: 1), isStopped: false, turn: 0)
+            .init(spec: try spec(home: "a", epoch: 1), isStopped: false, turn: 0)
         ])
         #expect(group.hostWithLaterData(among: [host("a", [1, 1]), host("b", [2, 2])]) == "b")
         for other in [host("b", [1, 1]), host("b", [2]), host("b", [2, 2], isAlive: false)] {

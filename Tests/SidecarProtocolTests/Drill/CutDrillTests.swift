@@ -62,12 +62,12 @@ struct CutDrillTests {
     @Test("a step that takes longer than its time fails with its name")
     mutating func patience() throws {
         var drill = CutDrill(samples: 1, at: now)
-        let never = drill.next(isPermitted: false, at: now + Limits.drillPatience)
+        let never = drill.next(isPermitted: false, at: now + Limits.drillTimeout)
         #expect(never == .fail("the canary flows were not permitted for 5000 ms"))
         drill = CutDrill(samples: 1, at: now)
         try flow(&drill, 1)
         drill.withdrew(at: now)
-        let open = drill.next(isPermitted: true, at: now + Limits.drillPatience)
+        let open = drill.next(isPermitted: true, at: now + Limits.drillTimeout)
         #expect(open == .fail("the canary flows were not cut at both ends for 5000 ms"))
     }
 

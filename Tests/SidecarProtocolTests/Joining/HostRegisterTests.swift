@@ -51,16 +51,16 @@ struct HostRegisterTests {
                 SHA256.hash(proof), toRun: names[host] ?? [], for: .seconds(600), at: start.monotonic)
             _ = try register.admit(request(host, key: UInt8(5 + index)), by: proof, besides: "a", at: start)
         }
-        func wish(_ key: UInt8, _ kind: CertificateContents.Kind = .policy) -> PolicyKeyRequest {
+        func spec(_ key: UInt8, _ kind: CertificateContents.Kind = .policy) -> PolicyKeyRequest {
             PolicyKeyRequest(
                 domain: TrustDomainID([UInt8](repeating: 6, count: 32))!,
                 key: TrustFixture.signing(9).publicKey,
                 host: TrustFixture.signing(key).publicKey, kind: kind)
         }
-        #expect(try register.host(of: wish(5)).name == "b")
-        #expect(throws: JoinRefusal.mayNotOperate("b")) { try register.host(of: wish(5, .issuer)) }
-        #expect(throws: JoinRefusal.mayNotOperate("c")) { try register.host(of: wish(6)) }
-        #expect(throws: JoinRefusal.unregistered("?")) { try register.host(of: wish(7)) }
+        #expect(try register.host(of: spec(5)).name == "b")
+        #expect(throws: JoinRefusal.mayNotOperate("b")) { try register.host(of: spec(5, .issuer)) }
+        #expect(throws: JoinRefusal.mayNotOperate("c")) { try register.host(of: spec(6)) }
+        #expect(throws: JoinRefusal.unregistered("?")) { try register.host(of: spec(7)) }
         #expect(throws: JoinRefusal.mayNotOperate("c")) { try register.promote("c") }
         #expect(try HostRegister(canonical: register.encoded()).hosts == register.hosts)
     }

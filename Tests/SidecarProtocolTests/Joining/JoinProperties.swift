@@ -17,8 +17,8 @@ enum JoinProperties {
     static func seeds() throws -> [[UInt8]] {
         let fixture = try TrustFixture()
         let key = TrustFixture.signing(5)
-        let wish = TrustRequest(host: "b", issuerKey: key.publicKey)
-        let request = JoinRequest(request: wish.signed(by: key), time: TrustFixture.now)
+        let spec = TrustRequest(host: "b", issuerKey: key.publicKey)
+        let request = JoinRequest(request: spec.signed(by: key), time: TrustFixture.now)
         let grant = TrustGrant(
             bundle: fixture.bundle, discoveryKey: fixture.discoveryKey, issuer: fixture.issuer)
         let answer = JoinAnswer.admitted(grant, by: "a")
@@ -124,8 +124,8 @@ enum JoinProperties {
         let secret = InvitationCodeTests.secret
         try register.invite(
             SHA256.hash(secret.proof), toRun: host.names, places: 2, for: .seconds(9), at: now.monotonic)
-        let wish = TrustRequest(host: host.name, issuerKey: host.key)
-        _ = try register.admit(wish, by: secret.proof, besides: "a", at: now)
+        let spec = TrustRequest(host: host.name, issuerKey: host.key)
+        _ = try register.admit(spec, by: secret.proof, besides: "a", at: now)
         return register
     }
 
@@ -151,12 +151,12 @@ enum JoinProperties {
     /// The plain text is reached by sealing it here: nothing else would open.
     @Sendable private static func greeting(_ bytes: [UInt8]) {
         let key = DiscoveryKey([UInt8](repeating: 1, count: 32))!
-        precondition(HostGreeting(opening: bytes, under: key) == nil)
-        let salt = [UInt8](repeating: 2, count: HostGreeting.saltBytes)
-        let datagram = HostGreeting.sealed(plain: bytes, under: key, salt: salt)
-        guard let greeting = HostGreeting(opening: datagram, under: key) else { return }
+        precondition(LANAnnouncement(opening: bytes, under: key) == nil)
+        let salt = [UInt8](repeating: 2, count: LANAnnouncement.saltBytes)
+        let datagram = LANAnnouncement.sealed(plain: bytes, under: key, salt: salt)
+        guard let greeting = LANAnnouncement(opening: datagram, under: key) else { return }
         let again = greeting.sealed(under: key, salt: salt)
-        precondition(HostGreeting(opening: again, under: key) == greeting)
+        precondition(LANAnnouncement(opening: again, under: key) == greeting)
     }
 
     /// Nobody without the code gets an answer.

@@ -74,8 +74,8 @@ struct JoinSessionTests {
     func messages() throws {
         let fixture = try TrustFixture()
         let key = TrustFixture.signing(5)
-        let wish = TrustRequest(host: "b", issuerKey: key.publicKey).signed(by: key)
-        let request = JoinRequest(request: wish, time: TrustFixture.now)
+        let spec = TrustRequest(host: "b", issuerKey: key.publicKey).signed(by: key)
+        let request = JoinRequest(request: spec, time: TrustFixture.now)
         #expect(try JoinRequest(canonical: request.encoded()) == request)
         let grant = TrustGrant(
             bundle: fixture.bundle, discoveryKey: fixture.discoveryKey, issuer: fixture.issuer)

@@ -55,13 +55,15 @@ struct RangeChoiceTests {
 
     @Test("a spec says whether its workload has private addresses, which is no part of its version")
     func spec() throws {
-        let earlier = Wish(
+        let earlier = WorkloadSpec(
             workload: try WorkloadName(namespace: "default", name: "a"), configuration: [], source: "",
             folder: "/")
         var new = earlier
         new.hasPrivateAddresses = true
-        #expect(try Wish(canonical: new.encoded()) == new && new.version(turn: 0) == earlier.version(turn: 0))
-        #expect(try !Wish(canonical: earlier.encoded()).hasPrivateAddresses)
+        #expect(
+            try WorkloadSpec(canonical: new.encoded()) == new
+                && new.version(turn: 0) == earlier.version(turn: 0))
+        #expect(try !WorkloadSpec(canonical: earlier.encoded()).hasPrivateAddresses)
     }
 
     @Test("a host's own name server at such an address doesn't make it a workload")

@@ -14,10 +14,10 @@ import Testing
             notBefore: TrustFixture.now, notAfter: TrustFixture.now + .seconds(60), serial: 9)
         contents.names = [IdentityPattern(namespace: .any, name: .any)]
         let web = try WorkloadName(namespace: "shop", name: "web")
-        let wish = Wish(workload: web, configuration: [1], source: "/web.yaml", folder: "/")
+        let spec = WorkloadSpec(workload: web, configuration: [1], source: "/web.yaml", folder: "/")
         var order = PlacementOrder(
             domain: trust.bundle.id, issuedAt: TrustFixture.now,
-            subject: .run(wish, isStopped: false, turn: 3))
+            subject: .run(spec, isStopped: false, turn: 3))
         for host in ["a", "b"] { order.origin = PlacementOrder.Origin(host: host, after: order) }
         let bytes = order.signed(by: key, certificate: try contents.signed(by: trust.rootKeys))
         let property: Mutations.Property = (
@@ -34,10 +34,10 @@ import Testing
 
     @Test("no damage to an order on a host's disk ends its reader")
     func mutationsOfStored() throws {
-        var wish = Wish(workload: .domainStore, configuration: [1], source: "/web.yaml", folder: "/")
-        wish.statedLaunchVersion = 7
+        var spec = WorkloadSpec(workload: .domainStore, configuration: [1], source: "/web.yaml", folder: "/")
+        spec.statedLaunchVersion = 7
         let order = PlacementOrder(
-            domain: nil, issuedAt: TrustFixture.now, subject: .run(wish, isStopped: true, turn: 3))
+            domain: nil, issuedAt: TrustFixture.now, subject: .run(spec, isStopped: true, turn: 3))
         #expect(PlacementOrder(accepted: order.unsigned()) == order)
         let property: Mutations.Property = (
             "stored-order",

@@ -27,10 +27,10 @@ struct PlacementOrderTests {
         _ subject: PlacementOrder.Subject? = nil, at time: WallTime = TrustFixture.now
     ) throws -> PlacementOrder {
         let web = try WorkloadName(namespace: "shop", name: "web")
-        let wish = Wish(workload: web, configuration: [1], source: "/web.yaml", folder: "/")
+        let spec = WorkloadSpec(workload: web, configuration: [1], source: "/web.yaml", folder: "/")
         return PlacementOrder(
             domain: domain.bundle.id, issuedAt: time,
-            subject: subject ?? .run(wish, isStopped: false, turn: 3))
+            subject: subject ?? .run(spec, isStopped: false, turn: 3))
     }
 
     @Test("one that an operator's key has signed is read as it was written")
@@ -95,15 +95,15 @@ struct PlacementOrderTests {
     @Test("a version is another one where programs have to start anew, and for no other reason")
     func versions() throws {
         let order = try order()
-        guard case .run(var wish, _, let turn) = order.subject else { return }
-        func version(_ wish: Wish, _ turn: UInt64) throws -> UInt64 {
-            try self.order(.run(wish, isStopped: true, turn: turn)).version
+        guard case .run(var spec, _, let turn) = order.subject else { return }
+        func version(_ spec: WorkloadSpec, _ turn: UInt64) throws -> UInt64 {
+            try self.order(.run(spec, isStopped: true, turn: turn)).version
         }
-        wish.place.count = .number(5)
-        wish.surroundings = ["PATH=/bin"]
-        #expect(try version(wish, turn) == order.version)
-        #expect(try version(wish, turn + 1) != order.version)
-        wish.configuration = [2]
-        #expect(try version(wish, turn) != order.version)
+        spec.place.count = .number(5)
+        spec.surroundings = ["PATH=/bin"]
+        #expect(try version(spec, turn) == order.version)
+        #expect(try version(spec, turn + 1) != order.version)
+        spec.configuration = [2]
+        #expect(try version(spec, turn) != order.version)
     }
 }

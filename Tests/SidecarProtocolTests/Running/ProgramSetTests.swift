@@ -9,7 +9,7 @@ import Testing
 
     /// `a` and `b`, both started.
     private static func running(
-        _ ends: String, a: Wish.Restart = .never, b: Wish.Restart = .never
+        _ ends: String, a: WorkloadSpec.Restart = .never, b: WorkloadSpec.Restart = .never
     ) -> ProgramSet {
         var programs = [
             WorkloadProgram(name: "a", command: ["a"]), WorkloadProgram(name: "b", command: ["b"]),
@@ -51,7 +51,7 @@ import Testing
 
     @Test("one that needs others waits for them, and a helper ends with the rest")
     func needs() throws {
-        func set(_ restart: Wish.Restart) throws -> ProgramSet {
+        func set(_ restart: WorkloadSpec.Restart) throws -> ProgramSet {
             var programs = ["main", "first", "second"].map { WorkloadProgram(name: $0, command: ["x"]) }
             programs[0].needs = [try .init(parsing: "second")]
             programs[0].restart = .never

@@ -37,7 +37,7 @@ package struct MeetingNode {
     /// Hosts that it misses, as it says them.
     var missed: [UInt8] = []
     /// What it says on the local network.
-    var greeting: HostGreeting?
+    var greeting: LANAnnouncement?
     /// By the connection's number here, its place among the world's.
     var links: [TopicTable.Neighbour: Int] = [:]
     var workloads: [Workload] = []

@@ -18,7 +18,7 @@ package struct MeetingWorld {
         case fail(Int, run: Int, address: String)
         case word(Int, fromFirst: Bool, NodeMessage)
         case silence(Int)
-        case greeting(Int, run: Int, HostGreeting)
+        case greeting(Int, run: Int, LANAnnouncement)
         case silent(Int, run: Int, host: String)
     }
 
@@ -373,7 +373,7 @@ package struct MeetingWorld {
         announcement.extensions[KnownHost.missedKey] = node.missed.isEmpty ? nil : node.missed
         let chain = CertificateChain(leaf: credential.certificate, issuer: credential.chain[0])
         let bytes = try! announcement.signed(by: credential.signingKey)
-        nodes[index].greeting = HostGreeting(announcement: bytes, chain: chain)
+        nodes[index].greeting = LANAnnouncement(announcement: bytes, chain: chain)
         hand(.announceHost(bytes, chain), to: index)
     }
 

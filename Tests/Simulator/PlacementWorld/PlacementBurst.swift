@@ -16,10 +16,10 @@ package struct PlacementBurst {
         world = PlacementWorld(hosts: hosts, seed: seed, capacity: capacity)
         world.run(for: .seconds(1))
         for index in 0..<count {
-            var wish = PlacedWish(
+            var spec = PlacedSpec(
                 workload: try WorkloadName(namespace: "default", name: "w\(index)"), version: 1)
-            wish.place.reserve.memory = 1 << 30
-            world.apply(wish, on: index * 7 % hosts)
+            spec.place.reserve.memory = 1 << 30
+            world.apply(spec, on: index * 7 % hosts)
             world.run(for: .init(nanoseconds: 1_000_000_000 / UInt64(count)))
         }
         world.run(for: .seconds(3))

@@ -1,4 +1,4 @@
-// One history of a domain of one to five hosts, by a seed: hosts join, crash, stand still, are cut off and fail to start things, while wishes
+// One history of a domain of one to five hosts, by a seed: hosts join, crash, stand still, are cut off and fail to start things, while specs
 // change; then all of that ends.
 
 import Placement
@@ -27,7 +27,7 @@ package struct PlacementHistory {
         world.provingSpan = [.milliseconds(0), .seconds(1)][Int(random.next() % 2)]
         let names = try (0..<4).map { try WorkloadName(namespace: "default", name: "w\($0)") }
         // One that must never run twice: an operator moves it now and then, and never while its host doesn't answer.
-        var once = PlacedWish(workload: try WorkloadName(namespace: "default", name: "once"), version: 1)
+        var once = PlacedSpec(workload: try WorkloadName(namespace: "default", name: "once"), version: 1)
         once.place.home = world.hosts[0].name
         world.apply(once, on: 0)
         for _ in 0..<(10 + random.next() % 20) {
@@ -40,15 +40,15 @@ package struct PlacementHistory {
     }
 
     private static func move(
-        _ world: inout PlacementWorld, _ wish: inout PlacedWish, _ random: inout SeededRandom
+        _ world: inout PlacementWorld, _ spec: inout PlacedSpec, _ random: inout SeededRandom
     ) {
         let (one, other) = (Int(random.next() % UInt64(world.hosts.count)), world.hosts.count - 1)
-        guard let home = world.hosts.firstIndex(where: { $0.name == wish.place.home }) else { return }
+        guard let home = world.hosts.firstIndex(where: { $0.name == spec.place.home }) else { return }
         let isHeard = world.hosts[home].isAlive && world.hosts[home].pausedUntil == nil
         guard isHeard, world.hosts.allSatisfy({ $0.side == world.hosts[home].side }) else { return }
-        wish.place.home = world.hosts[(one + other) % world.hosts.count].name
-        wish.version += random.next() % 2
-        world.apply(wish, on: home)
+        spec.place.home = world.hosts[(one + other) % world.hosts.count].name
+        spec.version += random.next() % 2
+        world.apply(spec, on: home)
     }
 
     private static func disturb(
@@ -58,12 +58,12 @@ package struct PlacementHistory {
         switch random.next() % 10 {
         case 0...3:
             guard world.hosts[host].isAlive else { return }
-            var wish = PlacedWish(
+            var spec = PlacedSpec(
                 workload: names[Int(random.next() % UInt64(names.count))], version: 1 + random.next() % 5)
-            wish.place.count = .number(random.next() % 4)
-            (wish.place.reserve.memory, wish.place.reserve.processors) = (1 << 30, 1_000)
-            wish.isRemoved = random.chance(perMille: 100)
-            world.apply(wish, on: host)
+            spec.place.count = .number(random.next() % 4)
+            (spec.place.reserve.memory, spec.place.reserve.processors) = (1 << 30, 1_000)
+            spec.isRemoved = random.chance(perMille: 100)
+            world.apply(spec, on: host)
         case 4: world.crash(host)
         case 5:
             // The clock may have been set back by an hour.

@@ -14,10 +14,10 @@ package struct PlacementWorld {
     private enum Event {
         case beat(Int)
         case heard(of: Int, beat: UInt64, at: Int)
-        case sheet(of: Int, at: Int)
-        /// What was just applied there, behind that host's sheet.
-        case wish(WorkloadName, of: Int, at: Int)
-        case wishes(of: Int, at: Int)
+        case hostStatus(of: Int, at: Int)
+        /// What was just applied there, behind that host's host status.
+        case spec(WorkloadName, of: Int, at: Int)
+        case specs(of: Int, at: Int)
         /// A host that has begun anew finds the others.
         case meet(Int)
         case decide(Int)
@@ -68,18 +68,18 @@ package struct PlacementWorld {
     // MARK: What happens to it
 
     /// `mesh apply` on one host.
-    package mutating func apply(_ wish: PlacedWish, on index: Int) {
+    package mutating func apply(_ spec: PlacedSpec, on index: Int) {
         stamp += 1
-        hosts[index].wishes[wish.workload] = (stamp, wish)
-        hosts[index].placer.take(wish, isNew: true)
-        if case .number(let count) = wish.place.count, !wish.isRemoved {
+        hosts[index].specs[spec.workload] = (stamp, spec)
+        hosts[index].placer.take(spec, isNew: true)
+        if case .number(let count) = spec.place.count, !spec.isRemoved {
             for number in 0..<UInt32(count) {
-                let slot = Slot(wish.workload, number)
+                let slot = Slot(spec.workload, number)
                 askedAt[slot] = askedAt[slot] ?? now
             }
         }
         schedule(index, at: now)
-        for other in hosts.indices where other != index { send(.wish(wish.workload, of: index, at: other)) }
+        for other in hosts.indices where other != index { send(.spec(spec.workload, of: index, at: other)) }
     }
 
     /// A further host joins, which knows nothing yet.
@@ -107,11 +107,13 @@ package struct PlacementWorld {
         guard !hosts[index].isAlive else { return }
         let old = hosts[index]
         var host = SimulatedHost(old.name, begun: begun)
-        (host.facts, host.wishes, host.side) = (old.facts, old.wishes, old.side)
+        (host.facts, host.specs, host.side) = (old.facts, old.specs, old.side)
         host.listensUntil = now + .seconds(1)
         host.deafUntil = now + deaf
-        for sheet in old.placer.others + [old.placer.sheet] { host.placer.take(sheet, at: now) }
-        for known in old.wishes.values { host.placer.take(known.wish) }
+        for hostStatus in old.placer.others + [old.placer.hostStatus] {
+            host.placer.take(hostStatus, at: now)
+        }
+        for known in old.specs.values { host.placer.take(known.spec) }
         hosts[index] = host
         events.add(.beat(index), at: now)
         schedule(index, at: now)
@@ -139,10 +141,10 @@ package struct PlacementWorld {
     /// What a host says now, and what others say, comes to the other side.
     private mutating func catchUp(_ index: Int) {
         for other in hosts.indices where other != index {
-            send(.sheet(of: other, at: index))
-            send(.sheet(of: index, at: other))
-            send(.wishes(of: other, at: index))
-            send(.wishes(of: index, at: other))
+            send(.hostStatus(of: other, at: index))
+            send(.hostStatus(of: index, at: other))
+            send(.specs(of: other, at: index))
+            send(.specs(of: index, at: other))
         }
     }
 
@@ -172,8 +174,8 @@ package struct PlacementWorld {
     }
 
     private mutating func tell(of index: Int) {
-        hosts[index].shown = hosts[index].placer.sheet
-        for other in hosts.indices where other != index { send(.sheet(of: index, at: other)) }
+        hosts[index].shown = hosts[index].placer.hostStatus
+        for other in hosts.indices where other != index { send(.hostStatus(of: index, at: other)) }
     }
 
     /// False where the host is gone; one that stands still takes it when it wakes.
@@ -204,23 +206,23 @@ package struct PlacementWorld {
             schedule(index, at: now)
         case .heard(let other, let beat, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            // A host's counter begins anew with it, and its sheet's time tells that apart.
+            // A host's counter begins anew with it, and its host status's time tells that apart.
             let isBack = hosts[index].placer.hear(
-                hosts[other].name, beat: beat &+ hosts[other].placer.sheet.begun << 32,
+                hosts[other].name, beat: beat &+ hosts[other].placer.hostStatus.begun << 32,
                 hosts[other].placer.usages, at: now)
             if isBack { schedule(index, at: now) }
-        case .sheet(let other, let index):
+        case .hostStatus(let other, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            hosts[index].placer.take(hosts[other].placer.sheet, at: now)
+            hosts[index].placer.take(hosts[other].placer.hostStatus, at: now)
             schedule(index, at: now + .milliseconds(1))
-        case .wish(let name, let other, let index):
+        case .spec(let name, let other, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            hosts[index].placer.take(hosts[other].placer.sheet, at: now)
-            if let known = hosts[other].wishes[name] { take(known, at: index) }
-        case .wishes(let other, let index):
+            hosts[index].placer.take(hosts[other].placer.hostStatus, at: now)
+            if let known = hosts[other].specs[name] { take(known, at: index) }
+        case .specs(let other, let index):
             guard isAwake(index, event), hears(index, other) else { return }
-            hosts[index].placer.take(hosts[other].placer.sheet, at: now)
-            for known in hosts[other].wishes.values { take(known, at: index) }
+            hosts[index].placer.take(hosts[other].placer.hostStatus, at: now)
+            for known in hosts[other].specs.values { take(known, at: index) }
         case .meet(let index): if hosts[index].isAlive { catchUp(index) }
         case .decide(let index): decide(index, event)
         case .settle(let index, let slot, let epoch): settle(index, slot, epoch, event)
@@ -284,10 +286,10 @@ package struct PlacementWorld {
         }
     }
 
-    private mutating func take(_ known: (stamp: UInt64, wish: PlacedWish), at index: Int) {
-        guard known.stamp > hosts[index].wishes[known.wish.workload]?.stamp ?? 0 else { return }
-        hosts[index].wishes[known.wish.workload] = known
-        hosts[index].placer.take(known.wish)
+    private mutating func take(_ known: (stamp: UInt64, spec: PlacedSpec), at index: Int) {
+        guard known.stamp > hosts[index].specs[known.spec.workload]?.stamp ?? 0 else { return }
+        hosts[index].specs[known.spec.workload] = known
+        hosts[index].placer.take(known.spec)
         schedule(index, at: now)
     }
 
@@ -305,7 +307,7 @@ package struct PlacementWorld {
             tally.overbooked.append("\(hosts[index].name) at \(now.nanoseconds / 1_000_000) ms")
         }
         for order in orders where !random.chance(perMille: lossPerMille) { carryOut(order, index) }
-        if hosts[index].placer.sheet != hosts[index].shown { tell(of: index) }
+        if hosts[index].placer.hostStatus != hosts[index].shown { tell(of: index) }
         if now < hosts[index].listensUntil { schedule(index, at: hosts[index].listensUntil) }
         if let next = hosts[index].placer.next { schedule(index, at: max(next, now + .milliseconds(1))) }
     }
@@ -318,7 +320,7 @@ package struct PlacementWorld {
             if let old = hosts[index].programs[slot]?.launch, old.epoch == epoch, old.version == version {
                 return
             }
-            if hosts[index].wishes[slot.workload]?.wish.place.home.isEmpty == false {
+            if hosts[index].specs[slot.workload]?.spec.place.home.isEmpty == false {
                 for other in hosts where other.isAlive && other.name != hosts[index].name {
                     guard other.programs[slot] != nil else { continue }
                     tally.doubled.append("\(slot) at \(now.nanoseconds / 1_000_000) ms")
@@ -341,18 +343,18 @@ package struct PlacementWorld {
 
     // MARK: What it should come to
 
-    /// What isn't yet as the wishes want it; empty once all is.
+    /// What isn't yet as the specs want it; empty once all is.
     package var shortcomings: [String] {
-        var wanted: [WorkloadName: (stamp: UInt64, wish: PlacedWish)] = [:]
+        var wanted: [WorkloadName: (stamp: UInt64, spec: PlacedSpec)] = [:]
         for host in hosts {
-            for (name, known) in host.wishes where known.stamp > wanted[name]?.stamp ?? 0 {
+            for (name, known) in host.specs where known.stamp > wanted[name]?.stamp ?? 0 {
                 wanted[name] = known
             }
         }
         var slots: [Slot: UInt64] = [:]
-        for (_, wish) in wanted.values where !wish.isRemoved {
-            guard case .number(let count) = wish.place.count else { continue }
-            for number in 0..<UInt32(count) { slots[Slot(wish.workload, number)] = wish.version }
+        for (_, spec) in wanted.values where !spec.isRemoved {
+            guard case .number(let count) = spec.place.count else { continue }
+            for number in 0..<UInt32(count) { slots[Slot(spec.workload, number)] = spec.version }
         }
         var found: [Slot: [String]] = [:]
         var problems: [String] = []
@@ -361,7 +363,7 @@ package struct PlacementWorld {
                 found[slot, default: []].append(host.name)
                 // An older instance goes on where the newer one has failed.
                 let isStopped = hosts.contains { other in
-                    let refusal = other.placer.sheet.refusals[slot.workload]
+                    let refusal = other.placer.hostStatus.refusals[slot.workload]
                     return refusal?.version == slots[slot]
                         && refusal?.kind == .failed
                 }
@@ -372,8 +374,8 @@ package struct PlacementWorld {
                     problems.append("\(slot) on \(host.name) isn't ready")
                 }
             }
-            if !host.placer.sheet.asks.isEmpty { problems.append("\(host.name) asks for what is taken") }
-            if Set(host.placer.sheet.claims.keys) != Set(host.programs.keys) {
+            if !host.placer.hostStatus.asks.isEmpty { problems.append("\(host.name) asks for what is taken") }
+            if Set(host.placer.hostStatus.claims.keys) != Set(host.programs.keys) {
                 problems.append("\(host.name) claims what it hasn't got")
             }
         }

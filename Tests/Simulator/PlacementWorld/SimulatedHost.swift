@@ -27,14 +27,14 @@ package struct SimulatedHost {
     /// On which side of a cut it is.
     package var side = 0
     package var beat: UInt64 = 0
-    /// Wishes with their stamps, as its replica of the state has them.
-    package var wishes: [WorkloadName: (stamp: UInt64, wish: PlacedWish)] = [:]
+    /// Specs with their stamps, as its replica of the state has them.
+    package var specs: [WorkloadName: (stamp: UInt64, spec: PlacedSpec)] = [:]
     /// Until then it has just begun, and decides nothing.
     package var listensUntil = MonotonicTime(nanoseconds: 0)
     /// When it decides next; nil where nothing is due.
     var decidesAt: MonotonicTime?
-    /// Of each other host, the last sheet that was sent there.
-    var shown: HostSheet?
+    /// Of each other host, the last host status that was sent there.
+    var shown: HostStatus?
 
     init(_ name: String, begun: UInt64) {
         self.name = name
@@ -52,6 +52,6 @@ package struct PlacementTally {
     package var overbooked: [String] = []
     /// Each time something began that must never run twice, and ran elsewhere.
     package var doubled: [String] = []
-    /// From the wish to the start of each slot's first program, in milliseconds.
+    /// From the spec to the start of each slot's first program, in milliseconds.
     package var delays: [UInt64] = []
 }

@@ -90,7 +90,7 @@ struct SitePeers {
     mutating func exchangeAnew(at now: Int) { dueSince = now }
 
     /// - Parameter living: the other hosts.
-    mutating func follow(_ living: [HostSheet]) {
+    mutating func follow(_ living: [HostStatus]) {
         for host in Set(peers.keys).union(living.map(\.host)) {
             let begun = living.first { $0.host == host }?.begun
             if peers[host]?.begun != begun { peers[host] = Peer(begun: begun, job: peers[host]?.job) }

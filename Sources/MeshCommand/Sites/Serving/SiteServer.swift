@@ -31,7 +31,7 @@ struct SiteServer {
 
     mutating func keep(_ plan: SitePlan, _ store: SiteStore, _ runner: RunnerClient, at now: Int) throws {
         let row = try runner.list().first { $0.workload == .sites }
-        let standing = try DomainHosts(own: runner).order(of: .sites)?.wish
+        let standing = try DomainHosts(own: runner).order(of: .sites)?.spec
         let ports = openPorts(
             plan, held: row?.state == .running || row?.state == .ending ? standing?.typed?.publish ?? [] : [])
         (isStarting, problem) = (
@@ -47,18 +47,18 @@ struct SiteServer {
         guard let caddy = SiteTool.caddy.path else { return }
         do {
             let configuration = configuration(plan, store)
-            let wish = spec(plan, ports, caddy, configuration)
+            let spec = caddySpec(plan, ports, caddy, configuration)
             let needsStart =
                 standing.map {
-                    $0.environment != wish.environment || $0.typed?.publish.map(\.port) != ports
+                    $0.environment != spec.environment || $0.typed?.publish.map(\.port) != ports
                 } ?? true
             // A launch that has failed may have failed for the file, and so gets the present config.
             if needsStart || row?.state != .running && loaded?.process != 0 {
                 try write(configuration)
                 loaded = (0, ports, nil)
             }
-            if needsStart || standing?.compiled != wish.compiled || row?.state == .stopped {
-                _ = try runner.ask(.keep(wish.encoded(), restarts: needsStart && standing != nil))
+            if needsStart || standing?.compiled != spec.compiled || row?.state == .stopped {
+                _ = try runner.ask(.keep(spec.encoded(), restarts: needsStart && standing != nil))
             }
             isStarting =
                 try needsStart || row?.state != .running
@@ -86,7 +86,7 @@ struct SiteServer {
 
     private func obstacle(to port: ServicePort) -> Complaint? {
         let what = "port \(port) can't be opened"
-        let gateway = StoredOrders.order(PlacementOrder.key(of: .gateway), .host, in: paths)?.wish?.typed
+        let gateway = StoredOrders.order(PlacementOrder.key(of: .gateway), .host, in: paths)?.spec?.typed
         if let holder = gateway?.publish.first(where: { $0.port == port })?.callee {
             return Complaint(
                 "\(what): \(holder) publishes it",
@@ -123,9 +123,9 @@ struct SiteServer {
         return (entry.pw_uid, entry.pw_gid, setpriv)
     }
 
-    private func spec(
+    private func caddySpec(
         _ plan: SitePlan, _ ports: [ServicePort], _ caddy: String, _ caddyConfiguration: CaddyConfiguration
-    ) -> Wish {
+    ) -> WorkloadSpec {
         var configuration = WorkloadConfiguration(workload: .sites)
         configuration.command = [caddy, "run", "--config", "caddy.json"]
         // The user caddy can't pass the folders above it, so it begins there.
@@ -149,7 +149,7 @@ struct SiteServer {
         var workload = AppliedWorkload(configuration, source: "mesh", folder: "/")
         // Another build of Caddy is a change, and so is started at once.
         let build = FileStatus(caddy).map { "\(caddy) \($0.size) \($0.modified)" } ?? ""
-        workload.wish.environment = [
+        workload.spec.environment = [
             "XDG_DATA_HOME=/proc/self/cwd", "XDG_CONFIG_HOME=/proc/self/cwd", "CADDY_BUILD=\(build)",
         ]
         return workload.spec(continuing: nil)
@@ -197,7 +197,7 @@ struct SiteServer {
     ///
     /// - Returns: false while Caddy doesn't answer.
     private mutating func load(
-        _ configuration: CaddyConfiguration, _ ports: [ServicePort], into row: KeptWorkload?
+        _ configuration: CaddyConfiguration, _ ports: [ServicePort], into row: ManagedWorkload?
     ) throws -> Bool {
         let process = row?.process ?? 0
         if let loaded, loaded.process == process, loaded.ports == ports { return true }
@@ -209,7 +209,8 @@ struct SiteServer {
             case .success(let status) = AdminClient.ask(
                 instance + "/" + MeshPaths.adminSocketName, .get("/status"))
         else { return false }
-        let addresses = ["127.0.0.1"] + (status.json?["datapath"].text == "veth" ? ["\(DoorAddress.v4)"] : [])
+        let addresses =
+            ["127.0.0.1"] + (status.json?["datapath"].text == "veth" ? ["\(PortProxyAddress.v4)"] : [])
         let datagrams = Dictionary(ports.filter { $0.protocol == .udp }.map { ($0.port, addresses) }) { $1 }
         let request = AdminQuestion.post(
             "/load", Array(configuration.json(datagrams: datagrams).description.utf8))

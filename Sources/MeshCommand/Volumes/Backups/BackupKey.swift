@@ -57,24 +57,26 @@ struct BackupKey {
     /// Gives a spec the id of its key: the former one, or a new one that is printed.
     ///
     /// - Parameter isTrial: nothing is made or written.
-    static func settle(_ wish: inout Wish, after former: Wish?, isTrial: Bool, _ paths: MeshPaths) throws {
-        guard wish.place.data.backup?.password == "", !wish.volumes.isEmpty else { return }
+    static func settle(
+        _ spec: inout WorkloadSpec, after former: WorkloadSpec?, isTrial: Bool, _ paths: MeshPaths
+    ) throws {
+        guard spec.place.data.backup?.password == "", !spec.volumes.isEmpty else { return }
         let before = former?.place.data.backup
         if let id = before?.keyID, !id.isEmpty {
-            wish.place.data.backup?.keyID = id
+            spec.place.data.backup?.keyID = id
             return
         }
-        let last = wish.volumes.lazy.compactMap {
+        let last = spec.volumes.lazy.compactMap {
             read("\(folder($0, paths))/of-\(KeptVolume($0, in: paths).name)")
         }
         let known = before.flatMap { $0.password.isEmpty ? nil : BackupKey(text: $0.password) } ?? last.first
         let key = try known ?? random()
-        wish.place.data.backup?.keyID = key.id
+        spec.place.data.backup?.keyID = key.id
         guard !isTrial else { return }
-        try key.keep(for: wish.volumes, paths)
+        try key.keep(for: spec.volumes, paths)
         guard known == nil else { return }
         StandardError.write(
-            "mesh: the backups of \(wish.workload) have a new key, which is shown only now. Keep it away from these hosts: no"
+            "mesh: the backups of \(spec.workload) have a new key, which is shown only now. Keep it away from these hosts: no"
                 + " backup can be read without it.\n  RESTIC_PASSWORD=\(key.text)\n")
     }
 
@@ -99,7 +101,7 @@ struct BackupKey {
     static func needed(for group: VolumeGroup, _ paths: MeshPaths) throws -> BackupKey {
         let settings = group.backupOwner?.place.data.backup ?? BackupSettings()
         if let key = held(settings, of: group.volumes[0], paths) { return key }
-        let others = try DomainHosts.ofVolumes(paths)?.all().filter(\.isAlive).map(\.sheet).filter {
+        let others = try DomainHosts.ofVolumes(paths)?.all().filter(\.isAlive).map(\.hostStatus).filter {
             $0.details.copiesVolumes && $0.host != ImageHost.ownName(paths)
         }
         for host in (others ?? []).map(\.host).shuffled() {

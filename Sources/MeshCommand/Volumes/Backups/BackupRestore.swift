@@ -49,10 +49,10 @@ enum BackupRestore {
             let group = try? hosts.group(withVolume: volume.title), !group.home.isEmpty,
             try !HostDuty.isAlive(group.home, hosts)
         else { return "" }
-        let all = try hosts.all().map(\.sheet)
+        let all = try hosts.all().map(\.hostStatus)
         guard !all.contains(where: { $0.host == group.home }), own.mayRun(group.workloads),
             all.contains(where: { $0.host == own.host && $0.duty == .open && group.fits($0) }),
-            group.members.allSatisfy({ hosts.mayOperate($0.wish.workload) })
+            group.members.allSatisfy({ hosts.mayOperate($0.spec.workload) })
         else {
             return
                 "if \(group.home) is off, this starts \(group.title) from it: mesh hosts drain \(group.home) --off"

@@ -9,7 +9,7 @@ import SidecarProtocol
 import SystemIO
 
 struct BackupTrial {
-    private let wish: Wish
+    private let spec: WorkloadSpec
     private let name: WorkloadName
     private let paths: MeshPaths
 
@@ -19,31 +19,31 @@ struct BackupTrial {
             let name = try? WorkloadName(
                 namespace: "mesh", name: "trial-" + SnapshotStore.key(of: group.volumes))
         else { return [] }
-        return group.members.map(\.wish).filter {
+        return group.members.map(\.spec).filter {
             !checks(of: $0).isEmpty && $0.needs.isEmpty && !$0.schedule.isSet
         }
-        .map { BackupTrial(wish: $0, name: name, paths: paths) }
+        .map { BackupTrial(spec: $0, name: name, paths: paths) }
     }
 
-    private static func checks(of wish: Wish) -> [HealthCheck] {
-        ([wish.health, wish.readiness?.check] + wish.checks.flatMap { [$0.health, $0.readiness] }).compactMap
+    private static func checks(of spec: WorkloadSpec) -> [HealthCheck] {
+        ([spec.health, spec.readiness?.check] + spec.checks.flatMap { [$0.health, $0.readiness] }).compactMap
         { $0 }
     }
 
     /// Waits until the real services are well, for as long as their checks allow.
     static func awaitOriginals(of group: VolumeGroup, _ paths: MeshPaths) {
-        for wish in group.members.map(\.wish)
-        where !VolumeWriters(of: wish.volumes, in: paths).launches.isEmpty {
-            _ = BackupTrial(wish: wish, name: wish.workload, paths: paths).illness {
-                VolumeWriters(of: wish.volumes, in: paths).launches.isEmpty
+        for spec in group.members.map(\.spec)
+        where !VolumeWriters(of: spec.volumes, in: paths).launches.isEmpty {
+            _ = BackupTrial(spec: spec, name: spec.workload, paths: paths).illness {
+                VolumeWriters(of: spec.volumes, in: paths).launches.isEmpty
             }
         }
     }
 
     /// - Parameter tree: holds the restored volumes under their names, and holds them again afterwards.
     func run(on tree: String) throws {
-        guard let original = wish.readConfiguration() else {
-            throw Complaint("the config of \(wish.workload) can't be read", fix: "apply it again")
+        guard let original = spec.readConfiguration() else {
+            throw Complaint("the config of \(spec.workload) can't be read", fix: "apply it again")
         }
         var sources: Set<String> = []
         for case .named(let volume) in original.images.flatMap(\.volumes).map(\.source) {
@@ -59,9 +59,9 @@ struct BackupTrial {
         for (volume, place) in zip(volumes, places) {
             try PrivateFolder.make(ComposeFolder.folder(of: place), in: paths)
             // The others are small files that came with the order.
-            let isRestored = wish.volumes.contains("\(wish.workload.namespace)/\(volume)")
+            let isRestored = spec.volumes.contains("\(spec.workload.namespace)/\(volume)")
             let source =
-                isRestored ? "\(tree)/\(volume)" : paths.volumeFolder(volume, of: wish.workload.namespace)
+                isRestored ? "\(tree)/\(volume)" : paths.volumeFolder(volume, of: spec.workload.namespace)
             let run = try InsideRun.run((isRestored ? ["mv"] : ["cp", "-a"]) + ["-T", "--", source, place])
             guard run.hasSucceeded else {
                 throw Complaint(
@@ -92,7 +92,7 @@ struct BackupTrial {
         (trial.command, trial.user, trial.image) = (original.command, original.user, original.image)
         (trial.programs, trial.ends, trial.limits) = (original.programs, original.ends, original.limits)
         if !trial.image.name.isEmpty, trial.image.hostName.isEmpty {
-            trial.image.hostName = wish.workload.name
+            trial.image.hostName = spec.workload.name
         }
         redirect(&trial.image)
         for index in trial.programs.indices { redirect(&trial.programs[index].image) }
@@ -103,14 +103,14 @@ struct BackupTrial {
         let words = [try SnapshotWorker.program("mesh-launch"), "--config", file]
         let places = ["MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)"]
         let child = try Child {
-            for variable in wish.surroundings + wish.environment + places { putenv(strdup(variable)) }
-            if chdir(wish.folder) == 0 { execv(words[0], words.map { strdup($0) } + [nil]) }
+            for variable in spec.surroundings + spec.environment + places { putenv(strdup(variable)) }
+            if chdir(spec.folder) == 0 { execv(words[0], words.map { strdup($0) } + [nil]) }
             return false
         }
         defer { child.end() }
         guard let failure = illness(unless: { child.status != nil }) else { return }
         throw Complaint(
-            "\(wish.workload) doesn't start from its backup: \(child.status == nil ? failure : child.lastWords)",
+            "\(spec.workload) doesn't start from its backup: \(child.status == nil ? failure : child.lastWords)",
             fix:
                 "older backups stay for now; if it can't start without its network or the host's directories, write trial: files"
         )
@@ -118,7 +118,7 @@ struct BackupTrial {
 
     /// - Returns: nil once all checks have passed; else the last words of the one that hasn't.
     private func illness(unless hasEnded: () -> Bool) -> String? {
-        for check in BackupTrial.checks(of: wish) {
+        for check in BackupTrial.checks(of: spec) {
             let span = check.startPeriod.milliseconds + UInt64(check.retries) * check.interval.milliseconds
             let deadline = monotonicMilliseconds() + 120_000 + Int(clamping: span)
             while let illness = ask(check) {

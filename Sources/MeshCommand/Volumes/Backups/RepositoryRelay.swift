@@ -87,7 +87,7 @@ final class RepositoryRelay {
         let client = FrameStream(descriptor: accept(listener, nil, nil))
         guard client.descriptor >= 0 else { return }
         defer { close(client.descriptor) }
-        client.setPatience(seconds: HostLink.silenceSeconds)
+        client.setTimeout(seconds: HostLink.silenceSeconds)
         guard let head = HTTPHead.read(client.descriptor, atMost: RepositoryRequest.headBytesMaximum),
             let request = RepositoryRequest(parsing: head.lines),
             BLAKE2b.hash(Array(request.token.utf8)) == BLAKE2b.hash(Array(token.utf8)),
@@ -100,7 +100,7 @@ final class RepositoryRelay {
         // restic may send its next request before it has read this answer.
         guard mesh_fork() == 0 else { return }
         mesh_set_parent_death_signal(SIGKILL)
-        client.setPatience(seconds: HostLink.workSeconds)
+        client.setTimeout(seconds: HostLink.workSeconds)
         _exit(writeAll(client.descriptor, response) ? 0 : 1)
     }
 }

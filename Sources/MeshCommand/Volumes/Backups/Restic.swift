@@ -33,7 +33,7 @@ struct Restic {
         repository = HeldRepository.folder(of: volume, keyID: key.id, paths)
         guard host != ImageHost.ownName(paths) else { return }
         // A host that has left its domain still has the backups that it kept there.
-        let isKnown = try DomainHosts.ofVolumes(paths)?.all().contains { $0.sheet.host == host } ?? false
+        let isKnown = try DomainHosts.ofVolumes(paths)?.all().contains { $0.hostStatus.host == host } ?? false
         guard isKnown || FileStatus(repository) == nil else { return }
         let relay = try RepositoryRelay(to: host, volume: volume, keyID: key.id, paths)
         (self.relay, repository) = (relay, relay.repository)

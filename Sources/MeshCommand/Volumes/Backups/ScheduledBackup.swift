@@ -10,7 +10,7 @@ struct ScheduledBackup {
     static let trialSeconds = 7 * 86_400
 
     private let group: VolumeGroup
-    private let owner: Wish
+    private let owner: WorkloadSpec
     private let settings: BackupSettings
     /// Those that lie here.
     let volumes: [String]
@@ -153,5 +153,5 @@ extension VolumeRecord.Backups {
 
 extension VolumeGroup {
     /// The first member that asks for backups; they hold the volumes of all.
-    var backupOwner: Wish? { members.map(\.wish).first { $0.place.data.backup != nil } }
+    var backupOwner: WorkloadSpec? { members.map(\.spec).first { $0.place.data.backup != nil } }
 }

@@ -113,9 +113,9 @@ struct CopySender {
     {
         let limit = UInt64(max(0, WallClock.now() - 600)) * 1_000
         return hosts.filter { host in
-            host.isAlive && !served.contains(host.sheet.host)
-                && host.sheet.details.copies(of: group.volumes).contains { $0.time < limit }
-        }.map(\.sheet.host)
+            host.isAlive && !served.contains(host.hostStatus.host)
+                && host.hostStatus.details.copies(of: group.volumes).contains { $0.time < limit }
+        }.map(\.hostStatus.host)
     }
 
     static func dropSurplus(

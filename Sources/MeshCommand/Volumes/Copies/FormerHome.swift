@@ -17,12 +17,14 @@ enum FormerHome {
     static func isSuperseded(_ group: VolumeGroup, _ hosts: [DomainHosts.Host], _ paths: MeshPaths) -> Bool {
         let volumes = older(group, paths).map(\.title)
         guard !volumes.isEmpty, VolumeWriters(of: volumes, in: paths).launches.isEmpty,
-            let home = hosts.first(where: { $0.sheet.host == group.home && $0.isAlive })?.sheet,
+            let home = hosts.first(where: { $0.hostStatus.host == group.home && $0.isAlive })?.hostStatus,
             volumes.allSatisfy({ (home.details.record(of: $0)?.epoch ?? 0) >= group.epoch })
         else { return false }
         // After a move they are the second copy, until there is a newer one.
         return group.copies == 1 || FileStatus(CopySender.receipt(group, paths)) == nil
-            || hosts.contains { $0.sheet.details.copies(of: volumes).contains { $0.epoch >= group.epoch } }
+            || hosts.contains {
+                $0.hostStatus.details.copies(of: volumes).contains { $0.epoch >= group.epoch }
+            }
     }
 
     static func retire(_ group: VolumeGroup, _ paths: MeshPaths) throws {

@@ -14,13 +14,13 @@ struct MoveStop {
         guard let key = hosts.key else { return }
         for member in group.members where !member.isStopped {
             let now = KeyFiles.exactNow()
-            let last = max(now, try hosts.order(of: member.wish.workload)?.fallbackTime ?? now)
+            let last = max(now, try hosts.order(of: member.spec.workload)?.fallbackTime ?? now)
             stops.append(
-                key.order(.run(member.wish, isStopped: true, turn: member.turn), after: last, isPause: true))
+                key.order(.run(member.spec, isStopped: true, turn: member.turn), after: last, isPause: true))
             // The number of the stop's fallback, which every later order passes.
             resumptions.append(
                 key.order(
-                    .run(member.wish, isStopped: false, turn: member.turn), after: last + .milliseconds(1)))
+                    .run(member.spec, isStopped: false, turn: member.turn), after: last + .milliseconds(1)))
         }
     }
 

@@ -6,18 +6,18 @@ import SidecarProtocol
 
 enum StandbyImages {
     /// Its images that this host lacks.
-    static func missing(for wish: Wish, _ paths: MeshPaths) -> [ImageName] {
-        let compiled = try? ConfigurationCompiler.compile(wish.configuration, file: wish.source)
+    static func missing(for spec: WorkloadSpec, _ paths: MeshPaths) -> [ImageName] {
+        let compiled = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
         let store = ImageStore(paths: paths)
         return (compiled?.configuration.images ?? []).compactMap { try? ImageName(parsing: $0.name) }.filter {
             name in
-            wish.images[name].map { store.image(name, digest: $0) == nil } ?? false
+            spec.images[name].map { store.image(name, digest: $0) == nil } ?? false
         }
     }
 
-    static func fetch(for wish: Wish, _ paths: MeshPaths) throws {
-        for name in missing(for: wish, paths) {
-            let ordered = "\(MeshPaths.orderedImageName)=\(wish.images.text)"
+    static func fetch(for spec: WorkloadSpec, _ paths: MeshPaths) throws {
+        for name in missing(for: spec, paths) {
+            let ordered = "\(MeshPaths.orderedImageName)=\(spec.images.text)"
             let run = try ToolRun.run([
                 "env", ordered, try SnapshotWorker.program(), "image", "pull", "--", name.full,
             ])
@@ -35,8 +35,8 @@ enum StandbyImages {
         var failure: (any Error)?
         for work in try hosts.placed().works
         where namespaces.contains(work.workload.namespace) && own.mayRun([work.workload.description]) {
-            guard case .run(let wish, _, _)? = try hosts.order(of: work.workload)?.subject else { continue }
-            do { try fetch(for: wish, paths) } catch { failure = error }
+            guard case .run(let spec, _, _)? = try hosts.order(of: work.workload)?.subject else { continue }
+            do { try fetch(for: spec, paths) } catch { failure = error }
         }
         if let failure { throw failure }
     }

@@ -5,31 +5,31 @@ import SidecarProtocol
 
 struct VolumeGroup {
     struct Member {
-        var wish: Wish
+        var spec: WorkloadSpec
         let isStopped: Bool
         let turn: UInt64
     }
 
     let members: [Member]
 
-    var home: String { members[0].wish.place.home }
+    var home: String { members[0].spec.place.home }
     /// As `NAMESPACE/NAME`.
-    var volumes: [String] { Set(members.flatMap(\.wish.volumes)).sorted() }
-    var workloads: [String] { members.map(\.wish.workload.description) }
+    var volumes: [String] { Set(members.flatMap(\.spec.volumes)).sorted() }
+    var workloads: [String] { members.map(\.spec.workload.description) }
     var title: String { workloads.joined(separator: ", ") }
     var copies: Int {
-        max(takesOver ? 2 : 1, Int(clamping: members.map(\.wish.place.data.copies).max() ?? 1))
+        max(takesOver ? 2 : 1, Int(clamping: members.map(\.spec.place.data.copies).max() ?? 1))
     }
-    var takesOver: Bool { !volumes.isEmpty && members.contains(where: \.wish.place.data.takesOver) }
-    var epoch: UInt64 { members.map(\.wish.place.data.epoch).max() ?? 0 }
+    var takesOver: Bool { !volumes.isEmpty && members.contains(where: \.spec.place.data.takesOver) }
+    var epoch: UInt64 { members.map(\.spec.place.data.epoch).max() ?? 0 }
 
     /// Pure.
     static func all(of members: [Member]) -> [VolumeGroup] {
         var groups: [VolumeGroup] = []
         for member in members {
             func shares(_ group: VolumeGroup) -> Bool {
-                group.home == member.wish.place.home
-                    && group.volumes.contains(where: member.wish.volumes.contains)
+                group.home == member.spec.place.home
+                    && group.volumes.contains(where: member.spec.volumes.contains)
             }
             let joined = VolumeGroup(members: groups.filter(shares).flatMap(\.members) + [member])
             groups = groups.filter { !shares($0) } + [joined]
@@ -44,28 +44,28 @@ struct VolumeGroup {
     }
 
     /// Whether the files of all members let them run there.
-    func fits(_ host: HostSheet) -> Bool {
-        members.allSatisfy { $0.wish.place.conditions.allSatisfy(host.meets) }
+    func fits(_ host: HostStatus) -> Bool {
+        members.allSatisfy { $0.spec.place.conditions.allSatisfy(host.meets) }
     }
 
-    func claims(on host: HostSheet) -> [HostSheet.Claim] {
-        host.claims.filter { slot, _ in members.contains { $0.wish.workload == slot.workload } }.map(\.value)
+    func claims(on host: HostStatus) -> [HostStatus.Assignment] {
+        host.claims.filter { slot, _ in members.contains { $0.spec.workload == slot.workload } }.map(\.value)
     }
 
     /// The hosts that could have a copy, the best first: those that have one, then those with the least work. Pure.
     func candidates(among hosts: [DomainHosts.Host]) -> [String] {
         let volumes = volumes
-        func rank(_ sheet: HostSheet) -> (Int, Int, String) {
-            sheet.details.copies(of: volumes).isEmpty
-                ? (1, sheet.claims.count, sheet.host) : (0, 0, sheet.host)
+        func rank(_ hostStatus: HostStatus) -> (Int, Int, String) {
+            hostStatus.details.copies(of: volumes).isEmpty
+                ? (1, hostStatus.claims.count, hostStatus.host) : (0, 0, hostStatus.host)
         }
-        return hosts.filter(\.isAlive).map(\.sheet).filter { sheet in
-            sheet.host != home && sheet.details.copiesVolumes && fits(sheet)
-                && (sheet.duty == .open || sheet.duty == .cordoned && rank(sheet).0 == 0)
+        return hosts.filter(\.isAlive).map(\.hostStatus).filter { hostStatus in
+            hostStatus.host != home && hostStatus.details.copiesVolumes && fits(hostStatus)
+                && (hostStatus.duty == .open || hostStatus.duty == .cordoned && rank(hostStatus).0 == 0)
         }.sorted { rank($0) < rank($1) }.map(\.host)
     }
 
-    static func highestEpoch(of volumes: [String], _ hosts: [HostSheet]) -> UInt64 {
+    static func highestEpoch(of volumes: [String], _ hosts: [HostStatus]) -> UInt64 {
         hosts.flatMap(\.details.volumeRecords).filter { $0.volumes.contains(where: volumes.contains) }.map(
             \.epoch
         ).max() ?? 0
@@ -74,13 +74,13 @@ struct VolumeGroup {
     /// Gives all members another home, in an epoch above all that any host has seen.
     func rehome(on host: String, _ hosts: DomainHosts) throws {
         let (list, all) = (try hosts.placed(), try hosts.all())
-        let former = list.formerHosts.compactMap { try? HostSheet(canonical: $0) }
-        let promised = members.compactMap { list.lease(of: $0.wish.workload, all)?.epoch }.max() ?? 0
-        let seen = max(promised, VolumeGroup.highestEpoch(of: volumes, all.map(\.sheet) + former))
+        let former = list.formerHosts.compactMap { try? HostStatus(canonical: $0) }
+        let promised = members.compactMap { list.lease(of: $0.spec.workload, all)?.epoch }.max() ?? 0
+        let seen = max(promised, VolumeGroup.highestEpoch(of: volumes, all.map(\.hostStatus) + former))
         for var member in members {
-            member.wish.place.home = host
-            if !volumes.isEmpty { member.wish.place.data.epoch = max(epoch, seen) + 1 }
-            try hosts.send(.run(member.wish, isStopped: member.isStopped, turn: member.turn))
+            member.spec.place.home = host
+            if !volumes.isEmpty { member.spec.place.data.epoch = max(epoch, seen) + 1 }
+            try hosts.send(.run(member.spec, isStopped: member.isStopped, turn: member.turn))
         }
     }
 }
@@ -92,10 +92,10 @@ extension DomainHosts {
     {
         var members: [VolumeGroup.Member] = []
         for work in try placed().works where (scope == .host || !work.home.isEmpty) && isWanted(work) {
-            guard case .run(let wish, let isStopped, let turn)? = try order(of: work.workload)?.subject else {
+            guard case .run(let spec, let isStopped, let turn)? = try order(of: work.workload)?.subject else {
                 continue
             }
-            members.append(VolumeGroup.Member(wish: wish, isStopped: isStopped, turn: turn))
+            members.append(VolumeGroup.Member(spec: spec, isStopped: isStopped, turn: turn))
         }
         return VolumeGroup.all(of: members)
     }

@@ -26,12 +26,12 @@ struct VolumeMove: Verb {
     func answer() throws -> Answer {
         let hosts = try DomainHosts.needed(options.place)
         let group = try hosts.group(withVolume: volume)
-        let sheet = try HostDuty.sheet(of: host, hosts)
+        let hostStatus = try HostDuty.hostStatus(of: host, hosts)
         var outcome = "is on \(host) already"
         if hosts.scope == .domain, group.home != host {
-            guard group.candidates(among: try hosts.all()).contains(host), sheet.duty == .open else {
+            guard group.candidates(among: try hosts.all()).contains(host), hostStatus.duty == .open else {
                 throw Complaint(
-                    "\(host) can't have \(group.title): \(try VolumeMove.objection(sheet, group, hosts))",
+                    "\(host) can't have \(group.title): \(try VolumeMove.objection(hostStatus, group, hosts))",
                     fix: "name another host")
             }
             outcome = try GroupMove(group, to: host, hosts).carryOut()
@@ -44,12 +44,13 @@ struct VolumeMove: Verb {
         return Answer(text: (options.json ? "\(facts)" : Table.visible("\(group.title): \(outcome)")) + "\n")
     }
 
-    static func objection(_ sheet: HostSheet, _ group: VolumeGroup, _ hosts: DomainHosts) throws
+    static func objection(_ hostStatus: HostStatus, _ group: VolumeGroup, _ hosts: DomainHosts) throws
         -> String
     {
-        if try !HostDuty.isAlive(sheet.host, hosts) { return "it doesn't answer" }
-        if !sheet.details.copiesVolumes { return "its release of mesh doesn't move volumes" }
-        return group.fits(sheet) ? "it is \(sheet.duty.rawValue)" : "the service's hosts: leaves it out"
+        if try !HostDuty.isAlive(hostStatus.host, hosts) { return "it doesn't answer" }
+        if !hostStatus.details.copiesVolumes { return "its release of mesh doesn't move volumes" }
+        return group.fits(hostStatus)
+            ? "it is \(hostStatus.duty.rawValue)" : "the service's hosts: leaves it out"
     }
 }
 
@@ -60,12 +61,14 @@ struct GroupMove {
 
     init(_ group: VolumeGroup, to host: String, _ hosts: DomainHosts) throws {
         (self.group, self.host, self.hosts) = (group, host, hosts)
-        guard group.members.allSatisfy({ hosts.mayOperate($0.wish.workload) }) else {
+        guard group.members.allSatisfy({ hosts.mayOperate($0.spec.workload) }) else {
             throw Complaint(
                 "this host has no operator's key for \(group.title)",
                 fix: OperatingHosts.advice(hosts.runner.paths, or: "mesh trust operator-key"))
         }
-        guard let home = try hosts.all().first(where: { $0.sheet.host == group.home && $0.isAlive })?.sheet
+        guard
+            let home = try hosts.all().first(where: { $0.hostStatus.host == group.home && $0.isAlive })?
+                .hostStatus
         else {
             throw Complaint(
                 "the data of \(group.title) is on \(group.home), which doesn't answer",
@@ -93,11 +96,11 @@ struct GroupMove {
         let begin = monotonicMilliseconds()
         try handOver(source, target)
         for member in group.members where !member.isStopped {
-            if case .failed(let why, _) = try hosts.waitUntilPlaced(member.wish.workload) {
+            if case .failed(let why, _) = try hosts.waitUntilPlaced(member.spec.workload) {
                 throw Complaint(
-                    "\(member.wish.workload) has its data on \(host), and doesn't run there: \(why)",
+                    "\(member.spec.workload) has its data on \(host), and doesn't run there: \(why)",
                     fix:
-                        "see mesh why \(member.wish.workload), or go back: mesh volume move \(volume) \(group.home)"
+                        "see mesh why \(member.spec.workload), or go back: mesh volume move \(volume) \(group.home)"
                 )
             }
         }
@@ -138,9 +141,9 @@ struct GroupMove {
         defer { for (number, handler) in handlers { signal(number, handler) } }
         do {
             try stop.stop(hosts)
-            let patience = group.members.map { Int($0.wish.patience.milliseconds) }.max() ?? 0
+            let patience = group.members.map { Int($0.spec.patience.milliseconds) }.max() ?? 0
             let deadline = monotonicMilliseconds() + patience + 30_000
-            while !group.claims(on: try HostDuty.sheet(of: group.home, hosts)).isEmpty {
+            while !group.claims(on: try HostDuty.hostStatus(of: group.home, hosts)).isEmpty {
                 guard try HostDuty.isAlive(group.home, hosts) else {
                     throw Complaint(
                         "\(group.title) stays on \(group.home): it doesn't answer", fix: "see mesh hosts")
@@ -167,11 +170,11 @@ struct GroupMove {
         for group in try hosts.groups() where hosts.scope == .domain && group.home == host {
             let all = try hosts.all()
             let open = group.candidates(among: all).filter { name in
-                all.contains { $0.sheet.host == name && $0.sheet.duty == .open }
+                all.contains { $0.hostStatus.host == name && $0.hostStatus.duty == .open }
             }
             // A budget that lets no instance be missing holds for this, too.
             guard
-                !group.members.contains(where: { !$0.isStopped && $0.wish.place.budget?.spared(of: 1) == 0 })
+                !group.members.contains(where: { !$0.isStopped && $0.spec.place.budget?.spared(of: 1) == 0 })
             else { continue }
             for target in open where try hosts.group(withVolume: group.volumes[0]).home == host {
                 do {

@@ -18,7 +18,7 @@ struct VolumeRequests {
     static func serve(_ connection: Int32, _ paths: MeshPaths) throws {
         let link = try HostLink(connection, isCaller: false, paths)
         var requests: VolumeRequests?
-        link.stream.setPatience(seconds: HostLink.workSeconds)
+        link.stream.setTimeout(seconds: HostLink.workSeconds)
         defer { requests?.resume() }
         while let bytes = try? link.receive(atMost: SnapshotIndex.bytesMaximum) {
             do {
@@ -28,12 +28,12 @@ struct VolumeRequests {
                 var current = try requests ?? VolumeRequests(link, paths)
                 defer { requests = current }
                 try link.send(try current.answer(try HostMessage(canonical: bytes)))
-                link.stream.setPatience(seconds: HostLink.workSeconds)
+                link.stream.setTimeout(seconds: HostLink.workSeconds)
             } catch {
                 requests?.resume()
                 try link.send(.refused(what: Complaint(error).what, fix: Complaint(error).fix))
                 // The caller may still be sending blocks, and reads the reason after the last one.
-                link.stream.setPatience(seconds: HostLink.silenceSeconds)
+                link.stream.setTimeout(seconds: HostLink.silenceSeconds)
                 while (try? link.receive(atMost: SnapshotIndex.blockBytes)) != nil {}
                 return
             }
@@ -117,7 +117,7 @@ struct VolumeRequests {
             let copy = try HeldCopy(of: record.volumes, paths)
             if try !copy.has(digest) {
                 try link.send(.more)
-                link.stream.setPatience(seconds: 3 * HostLink.silenceSeconds)
+                link.stream.setTimeout(seconds: 3 * HostLink.silenceSeconds)
                 try copy.update(to: try link.receive(atMost: SnapshotIndex.bytesMaximum)) {
                     try link.send(.blocks($0))
                 } next: {
@@ -140,16 +140,16 @@ struct VolumeRequests {
     private func prepare(_ group: VolumeGroup) throws {
         try refuseUninvited(group)
         for member in group.members {
-            let described = member.wish.paths.filter { !$0.hasPrefix("/") }
+            let described = member.spec.paths.filter { !$0.hasPrefix("/") }
             let failure =
                 described.isEmpty ? "" : DeviceCatalog(paths.deviceFolders).edits(of: described).failure
-            guard failure.isEmpty else { throw Complaint(failure, fix: "\(member.wish.workload) needs it") }
-            if let path = member.wish.paths.first(where: { $0.hasPrefix("/") && FileStatus($0) == nil }) {
+            guard failure.isEmpty else { throw Complaint(failure, fix: "\(member.spec.workload) needs it") }
+            if let path = member.spec.paths.first(where: { $0.hasPrefix("/") && FileStatus($0) == nil }) {
                 throw Complaint(
-                    "\(path) isn't there, which \(member.wish.workload) mounts",
+                    "\(path) isn't there, which \(member.spec.workload) mounts",
                     fix: "copy it there: mesh moves named volumes alone")
             }
-            try StandbyImages.fetch(for: member.wish, paths)
+            try StandbyImages.fetch(for: member.spec, paths)
         }
     }
 

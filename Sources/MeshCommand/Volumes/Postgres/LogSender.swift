@@ -22,11 +22,11 @@ struct LogSender {
 
     /// One for each of the newest copies; none unless PostgreSQL writes to the volumes.
     static func all(of group: VolumeGroup, _ hosts: [DomainHosts.Host], _ paths: MeshPaths) -> [LogSender] {
-        let holders = hosts.filter { $0.isAlive && $0.sheet.host != group.home }.compactMap { host in
-            host.sheet.details.copies(of: group.volumes).first {
+        let holders = hosts.filter { $0.isAlive && $0.hostStatus.host != group.home }.compactMap { host in
+            host.hostStatus.details.copies(of: group.volumes).first {
                 $0.source == group.home && $0.epoch >= group.epoch
             }
-            .map { (host: host.sheet.host, time: $0.time) }
+            .map { (host: host.hostStatus.host, time: $0.time) }
         }
         guard group.copies > 1, !holders.isEmpty,
             let server = VolumeWriters(of: group.volumes, in: paths).processes().first(where: isServer)

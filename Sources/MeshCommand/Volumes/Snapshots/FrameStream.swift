@@ -18,7 +18,7 @@ struct FrameStream {
     }
 
     /// How long the other side may be silent from now on.
-    func setPatience(seconds: Int) {
+    func setTimeout(seconds: Int) {
         var patience = timeval(tv_sec: seconds, tv_usec: 0)
         for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
             setsockopt(descriptor, SOL_SOCKET, option, &patience, socklen_t(MemoryLayout<timeval>.size))

@@ -24,11 +24,12 @@ struct HomeChange {
 
     /// Nil where nothing is to be done, or this host has no key for it.
     init?(_ group: VolumeGroup, _ all: [DomainHosts.Host], _ hosts: DomainHosts) throws {
-        guard group.members.allSatisfy({ hosts.mayOperate($0.wish.workload) }),
+        guard group.members.allSatisfy({ hosts.mayOperate($0.spec.workload) }),
             let step = try HomeChange.step(group, all, hosts)
         else { return nil }
         (self.group, self.step) = (group, step)
-        var operators = all.filter { $0.isAlive && !$0.sheet.details.operates.isEmpty }.map(\.sheet.host)
+        var operators = all.filter { $0.isAlive && !$0.hostStatus.details.operates.isEmpty }.map(
+            \.hostStatus.host)
         switch step {
         case .succeed(let copy):
             operators = operators.filter { $0 == copy.host } + operators.filter { $0 != copy.host }
@@ -47,7 +48,7 @@ struct HomeChange {
     {
         guard group.takesOver else { return group.hostWithLaterData(among: all).map { .repair(home: $0) } }
         let list = try hosts.placed()
-        let verdicts = group.members.compactMap { list.lease(of: $0.wish.workload, all)?.verdict }
+        let verdicts = group.members.compactMap { list.lease(of: $0.spec.workload, all)?.verdict }
         for case .stale(let home) in verdicts { return .repair(home: home) }
         guard verdicts.contains(.lapsed), !group.members.allSatisfy(\.isStopped),
             let copy = try group.successor(all, hosts, list)
@@ -88,7 +89,8 @@ extension VolumeGroup {
         -> VolumeCopies.Copy?
     {
         guard let copy = try hosts.copies(of: volumes, home: home, list).successor(of: home, isCopied: true),
-            let status = all.first(where: { $0.sheet.host == copy.host })?.sheet, status.duty == .open,
+            let status = all.first(where: { $0.hostStatus.host == copy.host })?.hostStatus,
+            status.duty == .open,
             fits(status)
         else { return nil }
         return copy
@@ -98,12 +100,12 @@ extension VolumeGroup {
     /// the order before it heard of its successor. Pure.
     func hostWithLaterData(among hosts: [DomainHosts.Host]) -> String? {
         let epochs = hosts.map { host in
-            (host: host, epoch: volumes.map { host.sheet.details.record(of: $0)?.epoch ?? 0 }.min() ?? 0)
+            (host: host, epoch: volumes.map { host.hostStatus.details.record(of: $0)?.epoch ?? 0 }.min() ?? 0)
         }
         guard let latest = epochs.max(by: { $0.epoch < $1.epoch }), latest.epoch > epoch, latest.host.isAlive,
             epochs.count(where: { $0.epoch == latest.epoch }) == 1
         else { return nil }
-        return latest.host.sheet.host
+        return latest.host.hostStatus.host
     }
 }
 
@@ -115,29 +117,31 @@ extension PlacedList {
             return nil
         }
         var living: [String: LeaseStatus] = [:]
-        for host in hosts where host.isAlive { living[host.sheet.host] = host.sheet.details.leases[name] }
+        for host in hosts where host.isAlive {
+            living[host.hostStatus.host] = host.hostStatus.details.leases[name]
+        }
         return LeaseView(
             origin, term: LeaseTerm(epoch: work.place.data.epoch, holder: work.home), living: living,
-            off: Set(formerHosts.compactMap { try? HostSheet(canonical: $0).host }))
+            off: Set(formerHosts.compactMap { try? HostStatus(canonical: $0).host }))
     }
 }
 
 extension PlacementOrder.Subject {
     /// Keeps the lease of the last order, or begins one. Voters never grant one epoch to two homes.
-    func continuingLease(of last: Wish?) -> Self {
-        guard case .run(var wish, let isStopped, let turn) = self, !wish.place.home.isEmpty else {
+    func continuingLease(of last: WorkloadSpec?) -> Self {
+        guard case .run(var spec, let isStopped, let turn) = self, !spec.place.home.isEmpty else {
             return self
         }
-        var data = wish.place.data
+        var data = spec.place.data
         data.leaseOrigin = last?.place.data.leaseOrigin ?? data.leaseOrigin
-        if data.takesOver, data.leaseOrigin == nil, !wish.volumes.isEmpty {
+        if data.takesOver, data.leaseOrigin == nil, !spec.volumes.isEmpty {
             data.leaseOrigin = LeaseOrigin(
-                host: wish.place.home, time: VolumeRecords.clock)
+                host: spec.place.home, time: VolumeRecords.clock)
         }
-        if data.leaseOrigin != nil, let last, last.place.home != wish.place.home {
+        if data.leaseOrigin != nil, let last, last.place.home != spec.place.home {
             data.epoch = max(data.epoch, last.place.data.epoch + 1)
         }
-        wish.place.data = data
-        return .run(wish, isStopped: isStopped, turn: turn)
+        spec.place.data = data
+        return .run(spec, isStopped: isStopped, turn: turn)
     }
 }

@@ -26,7 +26,7 @@ struct TakeoverReport {
         guard group.takesOver else { return nil }
         let all = try hosts?.all() ?? []
         guard let hosts, !group.home.isEmpty, case let list = try hosts.placed(),
-            let lease = group.members.lazy.compactMap({ list.lease(of: $0.wish.workload, all) }).first,
+            let lease = group.members.lazy.compactMap({ list.lease(of: $0.spec.workload, all) }).first,
             lease.voters.hosts.count >= 3 || TakeoverReport.shortage(among: all) == nil
         else {
             (text, fix) =
@@ -34,7 +34,7 @@ struct TakeoverReport {
                 ?? ("no takeover: this host keeps it for itself alone", "apply it where an operator's key is")
             return
         }
-        let others = all.filter { $0.isAlive && $0.sheet.host != group.home }
+        let others = all.filter { $0.isAlive && $0.hostStatus.host != group.home }
         let voters = lease.voters.hosts.joined(separator: ", ")
         if lease.voters.hosts.count < 3 {
             (text, fix) = ("no takeover yet: the voters are \(voters)", "three hosts have to answer once")
@@ -42,7 +42,7 @@ struct TakeoverReport {
             text = "no takeover now: of the voters \(voters), too few answer besides \(group.home)"
             fix = "bring the others back, or add a host"
         } else if !others.contains(where: {
-            group.members.map(\.wish.workload).allSatisfy($0.sheet.details.mayOperate)
+            group.members.map(\.spec.workload).allSatisfy($0.hostStatus.details.mayOperate)
         }) {
             text = "no takeover: no host besides \(group.home) has an operator's key for it"
             fix = "give one a key: mesh trust operator-key"
@@ -57,7 +57,7 @@ struct TakeoverReport {
 
     /// Nil where there are enough hosts that can vote.
     private static func shortage(among hosts: [DomainHosts.Host]) -> (what: String, fix: String)? {
-        let earlier = hosts.map(\.sheet).filter { !$0.details.copiesVolumes }.map(\.host)
+        let earlier = hosts.map(\.hostStatus).filter { !$0.details.copiesVolumes }.map(\.host)
         guard hosts.count - earlier.count < 3 else { return nil }
         if hosts.count >= 3 {
             return (
@@ -75,7 +75,7 @@ struct TakeoverReport {
     }
 
     /// For `mesh plan` and `mesh apply`.
-    static func notes(on specs: [Wish], _ paths: MeshPaths) -> [String] {
+    static func notes(on specs: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
         let wanted = specs.filter(\.place.data.takesOver)
         guard !wanted.isEmpty else { return [] }
         let shortage = shortage(among: (try? DomainHosts.ofVolumes(paths)?.all()) ?? [])

@@ -1,0 +1,75 @@
+// What workloads kept at state.mesh comes along into another trust domain, by export and import: a state belongs to
+// one domain, and a replica of another is never served.
+
+import ArgumentParser
+import Glibc
+import Primitives
+import SidecarProtocol
+
+struct StateMigration {
+    private struct Kept {
+        let workload: WorkloadName
+        let file: String
+    }
+
+    private let paths: MeshPaths
+    private let folder: String
+    private var kept: [Kept] = []
+    /// For the person at the terminal.
+    private(set) var notes: [String] = []
+
+    init(_ paths: MeshPaths) {
+        self.paths = paths
+        folder = "\(paths.state)/state.moved-\(KeyFiles.now().seconds)"
+    }
+
+    /// Writes each state into a file, under its old domain still. A state that can't be read is told of, and stays.
+    mutating func export() throws(Complaint) {
+        let data = paths.state + "/data"
+        for namespace in entries(of: data) {
+            for name in entries(of: "\(data)/\(namespace)") {
+                guard let workload = try? WorkloadName(namespace: namespace, name: name) else { continue }
+                let slots = entries(of: paths.stateDataFolder(workload)).filter { $0.hasPrefix("slot-") }
+                guard !slots.isEmpty else { continue }
+                guard slots.count == 1 else {
+                    tell(workload, "has \(slots.count) replicas here")
+                    continue
+                }
+                try KeyFiles.makeFolder(folder)
+                let file = "\(folder)/\(namespace).\(name).export"
+                do {
+                    let slot = "\(paths.stateDataFolder(workload))/\(slots[0])"
+                    _ = try (StateExportVerb.parse([slot, file])).answer()
+                    kept.append(Kept(workload: workload, file: file))
+                } catch { tell(workload, "can't be exported: \(error)") }
+            }
+        }
+    }
+
+    /// In the new domain: the old replicas are moved aside, and new ones made of the files.
+    mutating func moveIn(_ place: PlaceOptions) throws(Complaint) {
+        for state in kept {
+            let old = paths.stateDataFolder(state.workload)
+            let aside = "\(folder)/\(state.workload.namespace).\(state.workload.name)"
+            guard rename(old, aside) == 0 else {
+                tell(state.workload, "can't be moved: \(errorText(errno))")
+                continue
+            }
+            do {
+                let words = [state.workload.description, state.file, "--adopt"] + place.arguments
+                _ = try (StateImportVerb.parse(words)).answer()
+                notes.append("the state of \(state.workload) has come along; as it was, it is in \(aside)")
+            } catch {
+                rename(aside, old)
+                tell(state.workload, "can't be imported: \(error)")
+            }
+        }
+    }
+
+    private mutating func tell(_ workload: WorkloadName, _ why: String) {
+        notes.append(
+            "the state of \(workload) \(why). Bring it along by hand: mesh state export"
+                + " \(paths.stateDataFolder(workload))/slot-0 FILE, move that directory away, and mesh state import"
+                + " \(workload) FILE --adopt")
+    }
+}

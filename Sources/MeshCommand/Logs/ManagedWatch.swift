@@ -1,0 +1,39 @@
+// Whether `mesh logs -f` goes on while no log is written: a kept workload may be starting again, or moving to another host.
+
+import Placement
+import SidecarProtocol
+
+struct ManagedWatch {
+    private let selection: LogSelection
+    private let paths: MeshPaths
+    private let isActive: Bool
+    private var last: (answer: Bool, at: Int) = (false, .min)
+
+    init(_ selection: LogSelection, _ paths: MeshPaths, isActive: Bool) {
+        (self.selection, self.paths, self.isActive) = (selection, paths, isActive)
+    }
+
+    mutating func goesOn() -> Bool {
+        guard isActive else { return false }
+        if monotonicMilliseconds() > last.at + 1_000 {
+            let isKept = (try? isKept()) ?? last.answer
+            last = (isKept, monotonicMilliseconds())
+        }
+        return last.answer
+    }
+
+    private func isKept() throws -> Bool {
+        guard let runner = try RunnerClient(paths) else { return last.answer }
+        let domain = try DomainHosts(runner)
+        let told =
+            try domain?.all().flatMap { $0.hostStatus.details.instances ?? [] }.map {
+                $0.row(at: KeyFiles.now())
+            }
+            ?? []
+        let rows = Dictionary(grouping: try runner.list() + told, by: \.workload)
+        let wanted = try domain?.placed().works.filter(\.isWanted).map(\.workload) ?? []
+        return (wanted + rows.keys).filter { selection.matches($0.description) }.contains { name in
+            rows[name]?.contains { $0.nextRun != nil || $0.state != .ended && $0.state != .stopped } ?? true
+        }
+    }
+}

@@ -1,0 +1,60 @@
+import ArgumentParser
+import Glibc
+import SidecarProtocol
+
+/// The workloads that an order is for.
+struct ManagedNames: ParsableArguments {
+    @Argument(
+        help: """
+            NAME or NAMESPACE/NAME, as mesh ps shows them, NAMESPACE/* for all of one, or the file that they were applied \
+            from; one or several.
+            """)
+    var names: [String]
+
+    /// Each is one of these; none is told anything before all are known.
+    ///
+    /// - Parameter sources: the file of each workload.
+    static func workloads(
+        _ names: [String], among sources: [WorkloadName: String]
+    ) throws(Complaint) -> [WorkloadName] {
+        var found: [WorkloadName] = []
+        let all = sources.keys.sorted()
+        for name in names {
+            let workloads = called(name, among: all)
+            guard workloads.count <= 1 else {
+                throw Complaint(
+                    "\"\(name)\" means several workloads",
+                    fix: "use one of: \(workloads.map(\.description).joined(separator: ", "))")
+            }
+            let meant = workloads.isEmpty ? group(name, among: sources) : workloads
+            guard !meant.isEmpty else {
+                let near = Spelling.nearest(to: name, among: all.map(\.name))
+                throw Complaint(
+                    "no workload \"\(name)\" is managed here",
+                    fix: near.map { "did you mean \($0)?" } ?? "mesh ps shows those that are")
+            }
+            found += meant.filter { !found.contains($0) }
+        }
+        return found
+    }
+
+    /// An instance stands for its workload.
+    static func called(_ text: String, among all: [WorkloadName]) -> [WorkloadName] {
+        let name = InstanceName(text).workload
+        return all.filter { $0.description == name || $0.name == name }
+    }
+
+    /// Those of `shop/*`, or of a file.
+    private static func group(_ name: String, among sources: [WorkloadName: String]) -> [WorkloadName] {
+        let sources = sources.filter { !IdentityPattern.meshOwn.matches($0.key) }
+        if name.hasSuffix("/*") { return sources.keys.filter { $0.namespace == name.dropLast(2) }.sorted() }
+        guard let path = realpath(name, nil) else { return [] }
+        defer { free(path) }
+        let file = String(cString: path)
+        let applied = sources.filter { $0.value == file }.map(\.key)
+        guard applied.isEmpty else { return applied.sorted() }
+        // It was applied on another host, from another folder.
+        let named = (try? AppliedFiles([file], trustDomain: nil))?.workloads.map(\.spec.workload) ?? []
+        return named.filter { sources[$0] != nil }.sorted()
+    }
+}

@@ -1,0 +1,138 @@
+// A change of the orders about some workloads, wherever those run: their end, another start, or the way back.
+
+import Placement
+import Primitives
+import SidecarProtocol
+
+enum OrderChange {
+    case stop, restart, remove, rollback
+
+    /// Orders of one mesh apply lie no further apart.
+    private static let togetherSpan = MonotonicTime.Span.seconds(5)
+
+    func run(_ subjects: ManagedNames, _ options: ReportOptions) throws -> Answer {
+        guard let runner = try RunnerClient.ofKept(options.place) else {
+            throw Complaint("no workload is managed here", fix: "mesh apply FILE keeps a program running")
+        }
+        let (own, domain) = (DomainHosts(own: runner), try DomainHosts(runner))
+        let ownWorks = try own.placed().works
+        // A runner that has just begun may not know the domain's orders yet. This host's own don't wait for that.
+        if (try? ManagedNames.workloads(
+            subjects.names, among: Dictionary(ownWorks.map { ($0.workload, $0.source) }) { $1 })) == nil
+        {
+            try? domain?.waitUntilHeard()
+        }
+        let works = try domain?.placed().works ?? []
+        let orphans = try self == .remove ? domain?.orphans() ?? [] : []
+        let sources = Dictionary(
+            orphans.map { ($0, "") } + (works + ownWorks).map { ($0.workload, $0.source) }
+        ) { $1 }
+        let (ownNames, names) = (Set(ownWorks.map(\.workload)), orphans.union(works.map(\.workload)))
+        // The last of them go on where the domain runs them.
+        var (alone, placed, left): ([WorkloadName], [WorkloadName], [WorkloadName]) = ([], [], [])
+        let single = try SingleInstances(subjects.names, of: self, among: sources)
+        for text in single.others {
+            // In a domain a name alone is that of the default namespace first.
+            let exact = domain == nil ? nil : sources.keys.first { $0.description == "default/\(text)" }
+            let found =
+                try exact.map { [$0] }
+                ?? ManagedNames.workloads([text], among: sources)
+                .filter { !alone.contains($0) && !placed.contains($0) }
+            // One that this host keeps beside the domain's is ended first, and never started again.
+            let here = found.filter { ownNames.contains($0) && (isEnd || !names.contains($0)) }
+            let others = found.filter { !here.contains($0) }
+            alone += here
+            left += here.filter(names.contains)
+            // Of a file or a pattern, those that this host may end.
+            if here.isEmpty || others.allSatisfy({ domain?.mayOperate($0) == true }) {
+                placed += others
+            } else {
+                left += others
+            }
+        }
+        var outcomes = ManagedOutcomes()
+        try single.restart(by: runner, &outcomes)
+        try carryOut(alone, own, isGroup: alone.count > subjects.names.count, &outcomes)
+        if let domain, !placed.isEmpty {
+            try domain.waitUntilHeard()
+            try carryOut(placed, domain, isGroup: placed.count > subjects.names.count, &outcomes)
+        }
+        var answer = outcomes.answer(json: options.json)
+        answer.warning += left.map { "note: \($0) goes on where the domain runs it\n" }.joined()
+        return answer
+    }
+
+    private var isEnd: Bool { self == .stop || self == .remove }
+
+    /// All are told before any is waited for.
+    ///
+    /// - Parameter isGroup: a file or a pattern has named them, so that some may have nothing to go back to.
+    func carryOut(
+        _ names: [WorkloadName], _ hosts: DomainHosts, isGroup: Bool = false,
+        _ outcomes: inout ManagedOutcomes
+    ) throws {
+        let specs = try names.compactMap { try hosts.order(of: $0)?.spec }
+        // This host has no order about an orphan of other hosts.
+        var sent = self == .remove ? names.filter { !specs.map(\.workload).contains($0) } : []
+        for name in sent { try hosts.send(.remove(name)) }
+        for name in Need.sorted(specs, by: { $0 }).map(\.workload) {
+            if try self == .rollback ? goBack(name, hosts) : send(name, hosts) {
+                sent.append(name)
+            } else if isGroup {
+                outcomes.add(name, "was never changed")
+            } else {
+                outcomes.fail(name, "was never changed", fix: "there is nothing to go back to")
+            }
+        }
+        guard !isEnd else {
+            try hosts.waitUntilEnded(sent + sent.map(\.door))
+            try GatewayWait(hosts: hosts).untilClosed(sent)
+            if self == .remove { GrantedFiles.removeSecrets(of: specs, in: hosts.runner.paths) }
+            for name in names { outcomes.add(name, self == .stop ? "has ended" : "is removed") }
+            return
+        }
+        for name in sent {
+            var outcome = try hosts.waitUntilPlaced(name)
+            // A scheduled run that was asked for.
+            if case .runs(let instances) = outcome,
+                let ended = instances.first(where: { $0.claim.signs.contains(.ended) })
+            {
+                outcome = .failed(try hosts.wording(ofFailed: ended), fix: "see mesh ps, and its output")
+            }
+            let spec = try hosts.order(of: name)?.spec
+            if case .runs = outcome, let spec {
+                outcome = try GatewayWait(hosts: hosts).failure(of: spec) ?? outcome
+            }
+            outcomes.add(name, outcome, hosts, prefix: self == .rollback ? "is as before, and " : "")
+            if spec?.published.isEmpty == true, try hosts.order(of: name.door)?.spec != nil {
+                outcomes.add(name.door, try hosts.waitUntilPlaced(name.door), hosts)
+            }
+        }
+    }
+
+    private func send(_ name: WorkloadName, _ hosts: DomainHosts) throws -> Bool {
+        // Its door goes with it, and comes back with it.
+        for part in [name.door, name] {
+            guard case .run(let spec, _, let turn)? = try hosts.order(of: part)?.subject else { continue }
+            let next = self == .restart && part == name ? turn + 1 : turn
+            try hosts.send(self == .remove ? .remove(part) : .run(spec, isStopped: self == .stop, turn: next))
+        }
+        return true
+    }
+
+    /// False where there is no former spec.
+    private func goBack(_ name: WorkloadName, _ hosts: DomainHosts) throws -> Bool {
+        guard let last = try hosts.order(of: name), case .run(let current, _, let turn) = last.subject,
+            var spec = try hosts.order(of: name, former: true)?.spec
+        else { return false }
+        // Its door, where that was changed with it.
+        if let door = try hosts.order(of: name.door), door.issuedAt + OrderChange.togetherSpan > last.issuedAt
+        {
+            try hosts.send(try hosts.order(of: name.door, former: true)?.subject ?? .remove(name.door))
+        }
+        // One that must never run twice goes back where it is.
+        (spec.place.home, spec.place.data.epoch) = (current.place.home, current.place.data.epoch)
+        try hosts.send(.run(spec, isStopped: false, turn: turn))
+        return true
+    }
+}

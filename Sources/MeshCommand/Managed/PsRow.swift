@@ -1,0 +1,99 @@
+// One instance in `mesh ps`: of this host, as its runner tells it, or of another one, from that host's status.
+
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct PsRow {
+    var kept: ManagedWorkload
+    /// Nil for this one.
+    var host: String?
+    /// Why it isn't started or changed yet.
+    var waits: String?
+    /// Its host doesn't answer, and no other one has it.
+    var isLost = false
+
+    static func all(_ list: WorkloadList, in view: DomainView) -> [PsRow] {
+        var rows = view.includesOwn ? list.rows.map { PsRow(kept: $0, waits: list.waits[$0.slot]) } : []
+        let others = view.known.filter { $0.hostStatus.host != view.own }
+        guard !others.isEmpty else { return rows }
+        let files = Dictionary(((try? view.domain?.placed().works) ?? []).map { ($0.workload, $0.source) }) {
+            $1
+        }
+        let now = KeyFiles.exactNow()
+        let told = others.flatMap { other in
+            instances(of: other.hostStatus, at: now).map { kept in
+                var row = PsRow(kept: kept, host: other.hostStatus.host, isLost: !other.isAlive)
+                row.kept.source =
+                    other.hostStatus.details.own.contains(kept.workload) ? "" : files[kept.workload] ?? ""
+                return row
+            }
+        }
+        let taken = Set((rows + told).filter { !$0.isLost }.map(\.kept.slot))
+        rows += told.filter {
+            !$0.isLost
+                || !taken.contains($0.kept.slot) && $0.kept.state != .stopped && $0.isOwed(files, others)
+        }
+        let placed = Set(rows.filter { $0.host != nil }.map(\.kept.workload))
+        rows.removeAll { $0.isPlaceless && placed.contains($0.kept.workload) }
+        return rows.sorted { ($0.kept.slot, $0.host ?? "") < ($1.kept.slot, $1.host ?? "") }
+    }
+
+    /// Whether the work of a lost host is still wanted.
+    private func isOwed(_ files: [WorkloadName: String], _ hosts: [DomainHosts.Host]) -> Bool {
+        files[kept.workload] != nil
+            || hosts.contains {
+                $0.hostStatus.host == host && $0.hostStatus.details.own.contains(kept.workload)
+            }
+    }
+
+    /// Hosts of earlier releases have their claims alone.
+    private static func instances(of status: HostStatus, at now: WallTime) -> [ManagedWorkload] {
+        let told = status.details.instances?.map { $0.row(at: now) } ?? []
+        let slots = Set(told.map(\.slot))
+        return told
+            + status.claims.filter {
+                !slots.contains($0.key) && !IdentityPattern.meshOwn.matches($0.key.workload)
+            }.map { slot, claim in
+                let state: ManagedWorkload.State =
+                    claim.standing == .completed ? .ended : claim.standing == .ending ? .ending : .running
+                var kept = ManagedWorkload(
+                    workload: slot.workload, source: "", state: state, process: 0, span: .seconds(0),
+                    restarts: 0, lastEnd: "")
+                (kept.number, kept.isUnready) = (slot.number, claim.standing == .starting)
+                return kept
+            }
+    }
+
+    /// A stopped workload of which this host has no instance.
+    var isPlaceless: Bool { host == nil && kept.state == .stopped && kept.span.nanoseconds == 0 }
+
+    /// `WaitingWork` judges the work of lost hosts.
+    var isTroubled: Bool { !isLost && (kept.state == .waiting || kept.health?.state == .unhealthy) }
+
+    var stateAndSpan: [String] {
+        if isLost { return ["host doesn't answer", "-"] }
+        if kept.state == .ended, let span = AppliedTimes.span(until: kept.nextRun) {
+            return ["runs next", "in \(span)"]
+        }
+        let span = Amount.span(seconds: Int(kept.span.milliseconds / 1000))
+        if kept.state == .waiting, waits == nil, host == nil || kept.span.nanoseconds > 0 {
+            return ["starts again", "in " + span]
+        }
+        return [
+            kept.state.rawValue + (kept.health.map { " (\($0.state))" } ?? "")
+                + (kept.isUnready ? " (not ready)" : ""), span,
+        ]
+    }
+
+    /// For a line below the table; nil where nothing is the matter.
+    var trouble: String? {
+        if let waits { return "\(kept.slot) waits \(waits)" }
+        guard let health = kept.health, !health.reason.isEmpty else { return nil }
+        return "\(kept.workload) is \(health.state): \(health.reason)"
+    }
+
+    func adjusting(_ json: JSON) -> JSON {
+        (isLost ? json.adding(["state": .text("unknown"), "ready": .bool(false)]) : json).from(host)
+    }
+}

@@ -1,0 +1,82 @@
+// Names such as `shop/web.2` among the arguments of stop, restart, rm and rollback.
+
+import Glibc
+import Primitives
+import SidecarProtocol
+
+struct SingleInstances {
+    /// The arguments that mean whole workloads.
+    private(set) var others: [String] = []
+    private var slots: [Slot] = []
+
+    /// Only a restart can be for one instance. Nobody is to lose a whole workload by the name of one.
+    init(_ names: [String], of change: OrderChange, among sources: [WorkloadName: String]) throws(Complaint) {
+        var single: [Slot] = []
+        for text in names {
+            guard let number = InstanceName(text).number,
+                !ManagedNames.called(text, among: Array(sources.keys)).isEmpty
+            else {
+                others.append(text)
+                continue
+            }
+            single.append(Slot(try ManagedNames.workloads([text], among: sources)[0], number))
+        }
+        var whole = Set(others.flatMap { (try? ManagedNames.workloads([$0], among: sources)) ?? [] })
+        for slot in single where !whole.contains(slot.workload) && !slots.contains(slot) {
+            switch change {
+            case .restart: slots.append(slot)
+            case .rollback:
+                others.append(slot.workload.description)
+                whole.insert(slot.workload)
+            case .stop, .remove:
+                throw Complaint(
+                    "\(slot.workload).\(slot.number + 1) is one instance, and another would take its place; nothing was changed",
+                    fix: "lower the number of instances in its file, or end all: mesh "
+                        + "\(change == .stop ? "stop" : "rm") \(slot.workload)")
+            }
+        }
+    }
+
+    /// One after the other.
+    func restart(by runner: RunnerClient, _ outcomes: inout ManagedOutcomes) throws(Complaint) {
+        for slot in slots {
+            let name = "instance \(slot.number + 1)"
+            guard let before = try runner.list().first(where: { $0.slot == slot }), before.state != .stopped
+            else {
+                outcomes.fail(slot.workload, "has no \(name) on this host", fix: "see mesh ps --wide")
+                continue
+            }
+            _ = try runner.ask(.restart(slot))
+            if let trouble = try SingleInstances.wait(after: before, runner) {
+                outcomes.fail(slot.workload, "\(name) \(trouble)", fix: "see mesh ps, and mesh logs \(slot)")
+            } else {
+                outcomes.add(slot.workload, "\(name) was restarted")
+            }
+        }
+    }
+
+    /// - Returns: nil once the next launch runs its program, or has succeeded.
+    private static func wait(after before: ManagedWorkload, _ runner: RunnerClient) throws(Complaint)
+        -> String?
+    {
+        let spec = StoredOrders.spec(of: before.workload, in: runner.paths)
+        let deadline = monotonicMilliseconds() + Int(clamping: spec?.patience.milliseconds ?? 0) + 60_000
+        while monotonicMilliseconds() < deadline,
+            let now = try runner.list().first(where: { $0.slot == before.slot })
+        {
+            if now.state == .running, now.process != before.process,
+                let folder = Instance.folder(ofLauncher: now.process, in: runner.paths),
+                AdminClient.ask([(folder + "/" + MeshPaths.adminSocketName, .get("/status"))]).allSatisfy({
+                    (try? $0.get()) != nil
+                })
+            {
+                return nil
+            }
+            if now.restarts > before.restarts, now.state == .ended || now.state == .waiting {
+                return now.state == .ended ? nil : "has ended again: \(now.lastEnd)"
+            }
+            usleep(20_000)
+        }
+        return "doesn't run again"
+    }
+}

@@ -1,0 +1,67 @@
+// The rows of `mesh ps`: this host's instances, and the workloads that have none since they are stopped or wait.
+
+import Placement
+import Primitives
+import SidecarProtocol
+
+struct WorkloadList {
+    private(set) var rows: [ManagedWorkload] = []
+    /// Behind `waits`, for instances that aren't started or changed yet.
+    private(set) var waits: [Slot: String] = [:]
+    /// Changes that didn't hold, a line each.
+    private(set) var setbacks: [String] = []
+
+    /// - Parameter scopes: this host's own first.
+    init(_ scopes: [DomainHosts]) throws(Complaint) {
+        rows = try scopes[0].runner.list()
+        for hosts in scopes { try add(hosts) }
+        // mesh's own workloads are shown where something is the matter with them.
+        rows = rows.filter { !IdentityPattern.meshOwn.matches($0.workload) || $0.state == .waiting }
+            .sorted { $0.slot < $1.slot }
+    }
+
+    private mutating func add(_ hosts: DomainHosts) throws(Complaint) {
+        let (list, view) = (try hosts.placed(), try hosts.view())
+        setbacks += view.setbacks.map { host, setback in
+            "\(setback.workload) \(setback.wording(on: hosts.scope == .host ? nil : host))"
+        }
+        let here = Dictionary(
+            grouping: rows.filter { $0.isPlaced == (hosts.scope == .domain) }, by: \.workload)
+        for work in list.works {
+            let known = here[work.workload] ?? []
+            guard work.isWanted else {
+                if known.isEmpty { rows.append(ManagedWorkload(work, .stopped)) }
+                continue
+            }
+            // `WaitingWork` tells of the domain's.
+            let missing = hosts.scope == .domain ? [] : view.unassigned(of: work.workload)
+            rows.removeAll { !$0.isPlaced && missing.contains($0.slot) }
+            rows += missing.map { ManagedWorkload(work, .waiting, number: $0.number) }
+            let waiting = missing + known.filter { isHeldUp($0, view) }.map(\.slot)
+            guard !waiting.isEmpty else { continue }
+            if let holdup = view.holdup(of: work.workload, in: hosts.scope) {
+                let text = try hosts.wording(of: try hosts.resolved(holdup))
+                for slot in waiting { waits[slot] = text }
+            } else if let answer = view.answers(to: work.workload).first(where: { $0.host == list.host }) {
+                for slot in missing { waits[slot] = "for a host: \(answer.host) \(answer.wording)" }
+            }
+        }
+    }
+
+    /// Whether its start is due, or it runs by a former version.
+    private func isHeldUp(_ row: ManagedWorkload, _ view: HostPlacer) -> Bool {
+        if row.state == .waiting { return row.span.nanoseconds == 0 }
+        return view.hostStatus.claims[row.slot].map { $0.version != view.specs[row.workload]?.version }
+            ?? false
+    }
+}
+
+extension ManagedWorkload {
+    fileprivate init(_ work: PlacedList.Work, _ state: State, number: UInt32 = 0) {
+        self.init(
+            workload: work.workload, source: work.source, state: state, process: 0, span: .seconds(0),
+            restarts: 0,
+            lastEnd: "")
+        self.number = number
+    }
+}

@@ -1,0 +1,257 @@
+// The issuer's answers about other hosts: whom this manager lets in, by its register on the disk, and whose
+// certificates it renews.
+
+import Glibc
+import Primitives
+import SidecarProtocol
+import Transport
+
+struct HostRegistrar {
+    private let path: String
+    private let invitationsPath: String
+    private let certificatePath: String
+    private let paths: MeshPaths
+    private let keys: OperatingKeys
+    private var managers: ManagerRegistrar
+    private var register: HostRegister?
+
+    init(paths: MeshPaths) {
+        self.paths = paths
+        keys = OperatingKeys(paths: paths)
+        managers = ManagerRegistrar(paths: paths)
+        path = paths.hostsFile
+        invitationsPath = paths.invitationsFile
+        certificatePath = paths.issuerCertificateFile
+    }
+
+    /// - Parameters:
+    ///   - userID: the asking process's, as the kernel says.
+    ///   - revokes: whether the policy in force revokes the key of this id.
+    mutating func answer(
+        _ order: HostOrder, userID: UInt32, domain: () throws(FileError) -> IssuerDomain,
+        revokes: ([UInt8]) -> Bool, at now: Now
+    ) -> HostReply {
+        guard userID == geteuid() || userID == 0 else {
+            return .refused("user \(userID) may not ask this host's issuer about hosts; ask as its own user")
+        }
+        do {
+            return try answer(order, domain(), revokes, at: now)
+        } catch let refusal as JoinRefusal {
+            return .refused("\(refusal)")
+        } catch { return .refused("\(error)") }
+    }
+
+    private mutating func answer(
+        _ order: HostOrder, _ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool, at now: Now
+    ) throws -> HostReply {
+        switch order {
+        case .renewal: return renewal(of: domain, at: now.wall)
+        case .operating: return try operating(domain, revokes, isUrgent: false, at: now)
+        case .offer:
+            try managers.nameOwnRoot(domain)
+            return try managers.offer(of: domain).map { .request($0) } ?? .done
+        case .take(let bytes):
+            let certificate = try Certificate(canonical: bytes)
+            if certificate.kind == .issuer {
+                try take(certificate, domain)
+            } else {
+                try keys.take(certificate, domain)
+            }
+        case .learn(let statements, let takeovers): try managers.learn(statements, takeovers: takeovers)
+        case .confirm(let code): managers.confirm(code)
+        case .takeOver:
+            try managers.takeOver(domain)
+            return try operating(try DomainFiles.issuer(in: paths, at: now), revokes, isUrgent: true, at: now)
+        case .end(let roots, let host, let keys): try managers.end(roots, of: host, keeping: keys, domain)
+        case .renew(let request, let shown):
+            // Neighbours ask every host, since they don't know which one will answer.
+            guard let signer = HostSigner(domain, at: now.wall) else { break }
+            return try renew(
+                request, shown: shown.flatMap { try? Certificate(canonical: $0) }, signer, revokes, at: now)
+        case .invite, .admit, .remove, .promote, .endInvitations:
+            guard let signer = HostSigner(domain, at: now.wall) else { throw JoinRefusal.noManager }
+            return try manage(order, signer, revokes, at: now)
+        }
+        return .done
+    }
+
+    private mutating func manage(
+        _ order: HostOrder, _ signer: HostSigner, _ revokes: ([UInt8]) -> Bool, at now: Now
+    ) throws -> HostReply {
+        let domain = signer.domain
+        var register = try register ?? read(at: now)
+        defer { self.register = register }
+        switch order {
+        case .invite(let proof, let names, let span, let hosts, let manages):
+            try register.invite(
+                proof, toRun: names, places: hosts, for: span, manages: manages,
+                bundle: domain.bundle.encoded,
+                at: now.monotonic)
+            try save(invitationsOf: register, at: now)
+        case .endInvitations:
+            register.endInvitations(at: now.monotonic)
+            try save(invitationsOf: register, at: now)
+        case .admit(let proof, let spec):
+            if let refusal = JoinRefusal.ofClock(spec.time, at: now.wall) { throw refusal }
+            // Hosts that another manager has removed give their names back.
+            for host in register.hosts where revokes(host.key.keyID) { _ = register.remove(host.name) }
+            let own = domain.issuerCertificate.hostName ?? ""
+            let roster = domain.bundle.roster
+            let host = try register.admit(
+                try TrustRequest(canonical: spec.request), by: proof, besides: own,
+                and: knownNames(domain, revokes) + roster.managers.map(\.host),
+                managers: roster.managers.map(\.hostKeyID), at: now)
+            let grant = TrustGrant(
+                bundle: register.bundle(of: proof) ?? domain.bundle, discoveryKey: domain.discoveryKey,
+                issuer: try signer.certificate(host))
+            // Before the answer: who has a certificate is known to the next issuer.
+            try save(register, at: now)
+            return .admitted(
+                .admitted(grant, by: own, manages: host.mayManage), isLast: register.isUsedUp(proof))
+        case .remove(let name):
+            if register.remove(name) { try save(register, at: now) }
+        case .promote(let name):
+            let admitted = domain.bundle.roster.managers
+            guard !admitted.contains(where: { $0.host == name }), name != domain.issuerCertificate.hostName
+            else { break }
+            guard admitted.count < Limits.managersMaximum else { throw JoinRefusal.tooManyManagers }
+            if let offer = managers.offers[name], !revokes(offer.issuer.signingKey.keyID) {
+                try managers.sign(.admission, offer, domain)
+            } else {
+                try register.promote(name)
+                try save(register, at: now)
+            }
+        default: break
+        }
+        return .done
+    }
+
+    /// Of all hosts that the node has seen, whichever manager let them in.
+    private func knownNames(_ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool) -> [String] {
+        guard
+            let bytes = try? OwnFiles.read(
+                paths.knownHostsFile, byteCountMaximum: Limits.hostsFileBytesMaximum),
+            let known = try? KnownHosts(canonical: bytes), known.domain == domain.bundle.id
+        else { return [] }
+        return known.hosts.values.filter { !revokes($0.issuerKeyID) }.map(\.name)
+    }
+
+    // MARK: Other hosts' keys
+
+    private mutating func renew(
+        _ bytes: [UInt8], shown: Certificate?, _ signer: HostSigner, _ revokes: ([UInt8]) -> Bool, at now: Now
+    ) throws -> HostReply {
+        let register = try register ?? read(at: now)
+        self.register = register
+        guard let request = try? PolicyKeyRequest(canonical: bytes) else {
+            let request = try TrustRequest(canonical: bytes)
+            try HostRegistrar.refuse([request.issuerKey], revokes)
+            let shown = signer.trusted(shown, of: request.issuerKey)
+            let host = try signer.host(showing: shown) ?? register.host(of: request)
+            return signer.isTurn(after: shown) ? .certificate(try signer.certificate(host).encoded) : .done
+        }
+        guard request.domain == signer.domain.bundle.id, let host = request.host else {
+            return .refused("it asks for another trust domain, or names no host")
+        }
+        try HostRegistrar.refuse([request.key, host], revokes)
+        if request.kind == .root {
+            guard let issuer = signer.trusted(shown, of: host), let root = request.former, root.kind == .root,
+                root.signingKey == request.key
+            else { return .refused("it offers a root that isn't its own") }
+            let isInvited = register.hosts.contains { $0.key == host && $0.mayManage }
+            try managers.consider(
+                ManagerRegistrar.Offer(root: root, issuer: issuer), isInvited: isInvited, signer.domain)
+            return .done
+        }
+        if !signer.mayOperate(request) { _ = try register.host(of: request) }
+        return signer.isTurn(after: request.former)
+            ? .certificate(try signer.certificate(request).encoded) : .done
+    }
+
+    /// A host that was removed elsewhere is still in this register.
+    private static func refuse(_ keys: [SigningPublicKey], _ revokes: ([UInt8]) -> Bool) throws(JoinRefusal) {
+        guard !keys.contains(where: { revokes($0.keyID) }) else { throw .removed }
+    }
+
+    // MARK: This host's own keys
+
+    /// The first host certifies its own at once, as soon as there are other hosts to operate. Another manager asks
+    /// first, since hosts of earlier releases don't know its root.
+    ///
+    /// - Parameter isUrgent: a manager doesn't wait for another one.
+    private mutating func operating(
+        _ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool, isUrgent: Bool, at now: Now
+    ) throws -> HostReply {
+        if domain.rootKey != nil, !isUrgent {
+            let register = try register ?? read(at: now)
+            self.register = register
+            guard !register.hosts.isEmpty || !domain.bundle.roster.statements.isEmpty else { return .done }
+        }
+        for _ in 0..<2 {
+            guard let bytes = try keys.request(for: domain, revokes: revokes, at: now.wall) else { break }
+            let request = try PolicyKeyRequest(canonical: bytes)
+            guard let signer = HostSigner(domain, at: now.wall),
+                isUrgent || domain.rootKey != nil
+                    || request.former != nil && signer.isTurn(after: request.former)
+            else { return .request(bytes) }
+            try keys.take(try signer.certificate(request), domain)
+        }
+        return .done
+    }
+
+    /// From half of its life on. A manager that gets no answer renews its own (`IssuerDomain.needsRenewal`).
+    private func renewal(of domain: IssuerDomain, at now: WallTime) -> HostReply {
+        let certificate = domain.issuerCertificate
+        guard domain.rootKey == nil, now >= CertificateLife(of: certificate).half,
+            let name = certificate.hostName
+        else { return .done }
+        let request = TrustRequest(host: name, issuerKey: domain.issuerKey.publicKey)
+        return .request(request.signed(by: domain.issuerKey))
+    }
+
+    /// Whoever brought it: a root of the bundle that is here must have signed it.
+    private func take(_ next: Certificate, _ domain: IssuerDomain) throws(FileError) {
+        let current = domain.issuerCertificate
+        guard next.kind == .issuer, next.signingKey == domain.issuerKey.publicKey,
+            next.subject == current.subject, next.trustDomain == domain.bundle.trustDomain,
+            domain.bundle.isByActiveRoot(next)
+        else { throw FileError(certificatePath, "another host's was offered", fix: "nothing has changed") }
+        // Several managers may answer one request, and the first answer is enough.
+        guard next.notAfter > current.notAfter, next.notBefore > current.notBefore + .seconds(1) else {
+            return
+        }
+        try OwnFiles.replace(certificatePath, with: next.encoded)
+        NodeProgram.say("this issuer's certificate is renewed")
+    }
+
+    private func read(at now: Now) throws -> HostRegister {
+        var register = HostRegister()
+        if let bytes = try OwnFiles.read(path, byteCountMaximum: Limits.hostsFileBytesMaximum) {
+            do { register = try HostRegister(canonical: bytes) } catch {
+                throw FileError(path, "isn't a register of hosts (\(error))", fix: "restore it from a backup")
+            }
+        }
+        do {
+            let bytes = try OwnFiles.read(invitationsPath, byteCountMaximum: Limits.hostsFileBytesMaximum)
+            if let bytes { try register.take(invitations: bytes, in: Now.boot, at: now) }
+        } catch {
+            // Whoever has a code gets another one; the hosts that are in matter more.
+            NodeProgram.say(
+                "\(invitationsPath) can't be read, and its join tokens are no longer valid: \(error)")
+        }
+        return register
+    }
+
+    /// A code that was used comes first, so that it isn't good again should the power fail between the two.
+    private func save(_ register: HostRegister, at now: Now) throws(FileError) {
+        try save(invitationsOf: register, at: now)
+        try OwnFiles.replace(path, with: register.encoded())
+    }
+
+    private func save(invitationsOf register: HostRegister, at now: Now) throws(FileError) {
+        guard let bytes = register.invitations(in: Now.boot, at: now) else {
+            return try OwnFiles.remove(invitationsPath)
+        }
+        try OwnFiles.replace(invitationsPath, with: bytes)
+    }
+}

@@ -1,0 +1,165 @@
+// The issuer's part in a domain of several managers: this host's own root, and the statements in the trust bundle.
+//
+// Theory of operation
+//
+//   trust/root.key      the first host's root
+//   trust/manager.key   the root of any other host that may run everything; it has no right until a statement admits it
+//
+//   Such a host offers its root to its neighbours until it is a manager. A manager admits the root if the host's
+//   invitation said so, or once a person promotes the host. Otherwise it names the host as a standby while there is room.
+//   Only the issuer writes statements into the bundle, and it checks each one, whoever has brought it.
+
+import Glibc
+import Primitives
+import SidecarProtocol
+import Transport
+
+struct ManagerRegistrar {
+    /// A root that a neighbour has offered, with the certificate of that host's issuer.
+    struct Offer {
+        let root: Certificate
+        let issuer: Certificate
+    }
+
+    private let paths: MeshPaths
+    /// By the hosts' names.
+    private(set) var offers: [String: Offer] = [:]
+    /// Codes of takeovers that a person has confirmed here.
+    private var confirmed: Set<String> = []
+
+    init(paths: MeshPaths) { self.paths = paths }
+
+    // MARK: This host's root
+
+    /// A request that carries this host's root. Nil on a manager, and where the domain's root is kept offline.
+    func offer(of domain: IssuerDomain) throws -> [UInt8]? {
+        guard domain.activeRoot == nil, domain.bundle.isLocal,
+            domain.issuerCertificate.names.contains(.everything)
+        else { return nil }
+        let (key, root) = try ownRoot(domain)
+        return PolicyKeyRequest(
+            domain: domain.bundle.id, key: key.publicKey, host: domain.issuerKey.publicKey, kind: .root,
+            former: root
+        ).signed(by: key, on: domain.issuerKey)
+    }
+
+    /// After a rotation the first host's root is another one, which no statement names yet.
+    func nameOwnRoot(_ domain: IssuerDomain) throws {
+        guard !domain.bundle.roster.statements.isEmpty, let own = try ownAdmission(domain) else { return }
+        try write([own], isOwn: true)
+    }
+
+    /// The first host says which root is its own, so that another manager can remove it. Nil where that is said.
+    private func ownAdmission(_ domain: IssuerDomain) throws -> ManagerStatement? {
+        guard let key = domain.activeRoot,
+            !domain.bundle.roster.managers.contains(where: { $0.root.signingKey == key.publicKey }),
+            let own = domain.bundle.roots.first(where: { $0.signingKey == key.publicKey })
+        else { return nil }
+        return try ManagerRegistrar.statement(.admission, own, domain.issuerCertificate, by: key)
+    }
+
+    private func ownRoot(_ domain: IssuerDomain) throws -> (key: SigningKeyPair, root: Certificate) {
+        let key = try OperatingKeys.key(paths.managerKeyFile) ?? OperatingKeys.makeKey(paths.managerKeyFile)
+        if let known = domain.bundle.roster.statements.first(where: { $0.root.signingKey == key.publicKey }) {
+            return (key, known.root)
+        }
+        let contents = CertificateContents(
+            kind: .root, trustDomain: domain.bundle.trustDomain, subject: nil, signingKey: key.publicKey,
+            notBefore: WallTime(milliseconds: 0),
+            notAfter: domain.issuerCertificate.notBefore + Limits.localRootLifetime, serial: 1)
+        return (key, try contents.signed(by: key))
+    }
+
+    func takeOver(_ domain: IssuerDomain) throws {
+        guard domain.activeRoot == nil else { return }
+        let (key, root) = try ownRoot(domain)
+        try write(
+            [try ManagerRegistrar.statement(.takeover, root, domain.issuerCertificate, by: key)], isOwn: true)
+    }
+
+    // MARK: Other hosts' roots
+
+    /// - Parameter isInvited: whether the host's invitation made it a manager.
+    mutating func consider(_ offer: Offer, isInvited: Bool, _ domain: IssuerDomain) throws {
+        let roster = domain.bundle.roster
+        let id = offer.root.signingKey.keyID
+        guard let name = offer.issuer.hostName, offer.issuer.names.contains(.everything),
+            !roster.isRemoved(id),
+            !roster.managers.contains(where: { $0.hostKeyID == offer.issuer.signingKey.keyID })
+        else { return }
+        if offers.count < Limits.registeredHostsMaximum || offers[name] != nil { offers[name] = offer }
+        let count = max(roster.managers.count, 1)
+        if isInvited, count < Limits.managersMaximum { return try sign(.admission, offer, domain) }
+        guard count + roster.standbys.count < Limits.managersByInvitation,
+            !roster.standbys.contains(where: { $0.hostKeyID == offer.issuer.signingKey.keyID })
+        else { return }
+        try sign(.standby, offer, domain)
+    }
+
+    func sign(_ kind: ManagerStatement.Kind, _ offer: Offer, _ domain: IssuerDomain) throws {
+        guard let key = domain.activeRoot else { return }
+        let statement = try ManagerRegistrar.statement(kind, offer.root, offer.issuer, by: key)
+        try write([try ownAdmission(domain), statement].compactMap { $0 }, isOwn: true)
+    }
+
+    /// Ends roots, and keeps the statements that they have signed so far.
+    ///
+    /// - Parameter keys: ids of the keys that these roots go on certifying.
+    func end(_ roots: [[UInt8]], of name: String, keeping keys: [[UInt8]], _ domain: IssuerDomain) throws {
+        guard let key = domain.activeRoot else { throw JoinRefusal.noManager }
+        let roster = domain.bundle.roster
+        let statements: [ManagerStatement] = try roots.compactMap { id in
+            let named = roster.statements.first { $0.subject == id }
+            guard let root = named?.root ?? roster.founding.first(where: { $0.signingKey.keyID == id }),
+                !roster.isRemoved(id)
+            else { return nil }
+            let signed = roster.statements.filter { $0.signer == id }.map(\.id)
+            // A standby's root has certified nothing.
+            let kept = roster.isActive(id) ? Set(keys + signed) : []
+            guard kept.count <= Limits.managerKeptMaximum else { throw JoinRefusal.rosterFull }
+            return try ManagerStatement(
+                .removal, root: root, host: named?.host ?? name,
+                hostKeyID: named?.hostKeyID ?? [UInt8](repeating: 0, count: 16), kept: kept, signedBy: key)
+        }
+        try write(statements, isOwn: true)
+    }
+
+    mutating func confirm(_ code: String) { confirmed.insert(code) }
+
+    /// Takes what a neighbour has offered.
+    ///
+    /// - Parameter takeovers: ids of those that the node accepts, since it hears no manager.
+    func learn(_ offered: [[UInt8]], takeovers: [[UInt8]]) throws {
+        try write(offered.compactMap { try? ManagerStatement(canonical: $0) }) { statement, roster in
+            confirmed.contains(statement.code)
+                || takeovers.contains(statement.id)
+                    && roster.standbys.contains { $0.subject == statement.subject }
+        }
+    }
+
+    private static func statement(
+        _ kind: ManagerStatement.Kind, _ root: Certificate, _ issuer: Certificate, by key: SigningKeyPair
+    ) throws -> ManagerStatement {
+        try ManagerStatement(
+            kind, root: root, host: issuer.hostName ?? "", hostKeyID: issuer.signingKey.keyID, signedBy: key)
+    }
+
+    /// - Parameter isOwn: they were signed here, and it is an error if one can't be taken.
+    private func write(
+        _ statements: [ManagerStatement], isOwn: Bool = false,
+        accepts: (ManagerStatement, ManagerRoster) -> Bool = { _, _ in true }
+    ) throws {
+        let lock = try DomainFiles.lock(paths)
+        defer { close(lock) }
+        guard let bundle = try DomainFiles.published(in: paths)?.bundle else { return }
+        let next = try bundle.taking(statements, accepts: accepts)
+        let held = Set(next.roster.statements.map(\.id))
+        guard !isOwn || statements.allSatisfy({ held.contains($0.id) }) else { throw JoinRefusal.rosterFull }
+        guard next != bundle else { return }
+        // Launches of all users read the bundle of a shared node's domain.
+        let mode: mode_t = RuntimeFolder(paths: paths).isShared ? 0o644 : 0o600
+        try OwnFiles.replace(paths.trustBundleFile, with: next.encoded, mode: mode)
+        let names = next.roster.managers.map(\.host).joined(separator: ", ")
+        NodeProgram.say("the trust bundle has the number \(next.sequence); managers: \(names)")
+    }
+}

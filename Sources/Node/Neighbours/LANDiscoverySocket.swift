@@ -1,0 +1,166 @@
+// Datagrams to all hosts of the local networks that this one is in, and from them: one socket a family.
+//
+// Every device has to be joined by itself, and is sent to by itself; those that appear later are, too. Nothing leaves
+// the local network: the time to live is 1.
+
+import Glibc
+import NIOCore
+import NIOPosix
+import Primitives
+import SidecarProtocol
+import Transport
+
+/// On one event loop.
+final class LANDiscoverySocket {
+    private struct Family {
+        let group: Endpoint
+        let socket: Int32
+        let channel: EventLoopFuture<any Channel>
+        var devices: Set<Int32> = []
+    }
+
+    private var families: [Family] = []
+
+    /// 239.255.74.0 and ff12::6d65:7368, chosen by this project in ranges that anybody may use; the port is the usual
+    /// one of nodes, by UDP.
+    static let groups = [
+        Endpoint(IPAddress(v4: 0xEFFF_4A00), InvitationCode.Place.usualPort),
+        Endpoint(IPAddress(high: 0xFF12 << 48, low: 0x6D65_7368), InvitationCode.Place.usualPort),
+    ]
+
+    /// - Parameter heard: called with each datagram; anybody near may have sent it.
+    init(on eventLoop: any EventLoop, heard: @escaping ([UInt8]) -> Void) throws(SystemError) {
+        var problem = SystemError("multicast", code: EAFNOSUPPORT)
+        let heard = NIOLoopBound(heard, eventLoop: eventLoop)
+        for group in LANDiscoverySocket.groups {
+            // A kernel without one family has the other.
+            do throws(SystemError) {
+                let socket = try LANDiscoverySocket.open(group)
+                let channel = DatagramBootstrap(group: eventLoop)
+                    .channelOption(
+                        .recvAllocator,
+                        value: FixedSizeRecvByteBufferAllocator(capacity: Limits.greetingBytesMaximum + 1)
+                    )
+                    .channelInitializer { channel in
+                        channel.eventLoop.makeCompletedFuture {
+                            try channel.pipeline.syncOperations.addHandler(LANDiscoveryReader(heard.value))
+                        }
+                    }
+                    .withBoundSocket(socket)
+                families.append(Family(group: group, socket: socket, channel: channel))
+            } catch { problem = error }
+        }
+        guard !families.isEmpty else { throw problem }
+    }
+
+    func close() {
+        for family in families { family.channel.whenSuccess { $0.close(promise: nil) } }
+        families = []
+    }
+
+    func send(_ datagram: [UInt8]) {
+        let devices = LANDiscoverySocket.devices()
+        for index in families.indices {
+            let isIPv4 = families[index].group.address.isIPv4
+            for device in devices {
+                if families[index].devices.insert(device).inserted { join(device, families[index]) }
+                let chosen =
+                    isIPv4
+                    ? set(families[index].socket, Option.ip, Option.device, LANDiscoverySocket.place(device))
+                    : set(
+                        families[index].socket, Option.ip6, Option.device6, LANDiscoverySocket.bytes(device))
+                guard chosen else { continue }
+                families[index].group.withSocketAddress { address, size in
+                    _ = sendto(
+                        families[index].socket, datagram, datagram.count, Int32(MSG_NOSIGNAL), address, size)
+                }
+            }
+        }
+    }
+
+    // MARK: Sockets
+
+    private static func open(_ group: Endpoint) throws(SystemError) -> Int32 {
+        let isIPv4 = group.address.isIPv4
+        let flags = Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
+        let socket = socket(isIPv4 ? AF_INET : AF_INET6, flags, 0)
+        guard socket >= 0 else { throw SystemError("socket for \(group)") }
+        // Nodes of several users share the port.
+        let (one, zero) = (bytes(1), bytes(0))
+        _ = set(socket, SOL_SOCKET, SO_REUSEADDR, one)
+        if isIPv4 {
+            _ = set(socket, Option.ip, Option.loop, zero)
+        } else {
+            _ = set(socket, Option.ip6, Option.only6, one)
+            _ = set(socket, Option.ip6, Option.loop6, zero)
+        }
+        // An IPv6 group of one link can't be bound to without naming the link.
+        let place = isIPv4 ? group : Endpoint(IPAddress(high: 0, low: 0), group.port)
+        let code = RawSocket.bind(socket, to: place)
+        guard code == 0 else {
+            Glibc.close(socket)
+            throw SystemError("multicast: bind(\(group))", code: code)
+        }
+        return socket
+    }
+
+    private func join(_ device: Int32, _ family: Family) {
+        if family.group.address.isIPv4 {
+            _ = set(family.socket, Option.ip, Option.join, LANDiscoverySocket.place(device))
+        } else {
+            let request = family.group.address.bytes + LANDiscoverySocket.bytes(device)
+            _ = set(family.socket, Option.ip6, Option.join6, request)
+        }
+    }
+
+    /// Devices by which others can be reached.
+    private static func devices() -> [Int32] {
+        guard let devices = try? System.enumerateDevices() else { return [] }
+        return Set(
+            devices.filter { device in
+                guard device.multicastSupported,
+                    let address = device.address.flatMap({ Endpoint($0)?.address })
+                else { return false }
+                return !address.isLoopback
+            }.map { Int32(truncatingIfNeeded: $0.interfaceIndex) }
+        ).sorted()
+    }
+
+    /// `struct ip_mreqn`: the group, no address, the device.
+    private static func place(_ device: Int32) -> [UInt8] {
+        groups[0].address.bytes + [0, 0, 0, 0] + bytes(device)
+    }
+
+    private static func bytes(_ number: Int32) -> [UInt8] { withUnsafeBytes(of: number) { Array($0) } }
+
+    /// Of <linux/in.h> and <linux/in6.h>; glibc's module map has some of them.
+    private enum Option {
+        static let ip: Int32 = 0
+        static let device: Int32 = 32
+        static let loop: Int32 = 34
+        static let join: Int32 = 35
+        static let ip6: Int32 = 41
+        static let device6: Int32 = 17
+        static let loop6: Int32 = 19
+        static let join6: Int32 = 20
+        static let only6: Int32 = 26
+    }
+}
+
+private func set(_ socket: Int32, _ level: Int32, _ option: Int32, _ value: [UInt8]) -> Bool {
+    setsockopt(socket, level, option, value, socklen_t(value.count)) == 0
+}
+
+private final class LANDiscoveryReader: ChannelInboundHandler {
+    typealias InboundIn = AddressedEnvelope<ByteBuffer>
+
+    private let heard: ([UInt8]) -> Void
+    init(_ heard: @escaping ([UInt8]) -> Void) { self.heard = heard }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        heard(Array(unwrapInboundIn(data).data.readableBytesView))
+    }
+
+    /// What can't be read is another's.
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {}
+}

@@ -1,0 +1,232 @@
+// What becomes of the slots that this host has: kept, changed to another version, handed over or ended.
+
+import Primitives
+import SidecarProtocol
+
+extension HostPlacer {
+    /// What runs here, and this host status doesn't know, was started before this placer began.
+    mutating func adopt(_ launches: [Slot: Launch]) {
+        for (slot, launch) in launches where hostStatus.claims[slot] == nil {
+            hostStatus.claims[slot] = HostStatus.Assignment(
+                epoch: launch.epoch, version: launch.version, standing: .starting)
+            knowledge.doubts.insert(slot.workload)
+        }
+        // All at once, so that each decision below sees the state of every instance.
+        for (slot, launch) in launches {
+            guard var claim = hostStatus.claims[slot], claim.standing != .ending else { continue }
+            // The runner has had a running program take the newer version over.
+            if launch.version == specs[slot.workload]?.version { claim.version = launch.version }
+            guard launch.version == claim.version else { continue }
+            claim.follow(launch, isLeaving: claim.standing == .leaving)
+            hostStatus.claims[slot] = claim
+        }
+    }
+
+    mutating func keepClaims(_ launches: [Slot: Launch], at now: MonotonicTime) -> [Order] {
+        var orders: [Order] = []
+        for slot in hostStatus.claims.keys.sorted() {
+            guard let claim = hostStatus.claims[slot] else { continue }
+            let launch = launches[slot]
+            if let why = reasonToEnd(slot, claim, launch, at: now) {
+                doubledSince[slot] = nil
+                unstartedSince[slot] = nil
+                // All see that it still runs, until it doesn't.
+                hostStatus.claims[slot]?.standing = .ending
+                hostStatus.claims[slot]?.statedSigns = nil
+                if launch == nil { hostStatus.claims[slot] = nil }
+                if let launch, launch.standing != .ending { orders.append(.end(slot, why: why)) }
+            } else if let order = keep(slot, claim, launch, at: now) {
+                orders.append(order)
+            }
+        }
+        return orders
+    }
+
+    private mutating func keep(
+        _ slot: Slot, _ known: HostStatus.Assignment, _ launch: Launch?, at now: MonotonicTime
+    ) -> Order? {
+        var claim = known
+        var isLeaving = spreading?.slot == slot
+        if let spec = specs[slot.workload], claim.version != spec.version {
+            let (hasFailed, isNext) = (isInVain(launch, spec), isTurn(of: slot, launch, spec))
+            // Where none is to be missing, the next one begins elsewhere before this one ends, as with a single one.
+            let isNeeded = spec.mayMove && budget(of: spec)?.spared == 0
+            isLeaving =
+                isNext && launch?.standing == .ready && (spec.mayOverlap || isNeeded)
+                && !facts.volumeWriters.contains(slot.workload) && mayGoElsewhere(slot, spec)
+            // Nothing that works ends for a version whose image or program isn't here.
+            let isPrepared =
+                !facts.unprepared.contains(slot.workload) && facts.obstacles[slot.workload] == nil
+            if isNext, !isLeaving, !hasFailed, isPrepared || launch == nil,
+                mayTakeAway(slot, spec, isChange: true, at: now)
+            {
+                claim.version = spec.version
+            }
+        }
+        defer { hostStatus.claims[slot] = claim }
+        guard let launch, launch.version == claim.version else {
+            (claim.standing, claim.isOnTrial, claim.statedSigns) = (.starting, false, nil)
+            return .start(slot, epoch: claim.epoch, version: claim.version)
+        }
+        unstartedSince[slot] = nil
+        if case .failing(let how) = launch.standing {
+            hostStatus.refusals[slot.workload] = HostStatus.Refusal(
+                version: claim.version, reason: "it fails here: \(how)", kind: .failing)
+        }
+        claim.follow(launch, isLeaving: isLeaving)
+        return nil
+    }
+
+    /// Whether another host is to have the newer version ready before this one ends the older. One where that has failed
+    /// counts: the older one goes on.
+    private func mayGoElsewhere(_ slot: Slot, _ spec: PlacedSpec) -> Bool {
+        let loads = HostLoads(knowledge, hostStatus)
+        return knowledge.living.contains { name in
+            guard let host = knowledge.hosts[name]?.hostStatus else { return false }
+            if host.claims[slot] != nil || hasFailed(spec, on: host) { return true }
+            return isFit(host, for: spec) && loads.hasRoom(on: host, for: spec)
+                && host.details.pressure == nil
+        }
+    }
+
+    /// Why a slot isn't to go on here; nil where it is.
+    private mutating func reasonToEnd(
+        _ slot: Slot, _ claim: HostStatus.Assignment, _ launch: Launch?, at now: MonotonicTime
+    ) -> String? {
+        if claim.standing == .ending || launch?.standing == .ending { return "it was told to end" }
+        guard let spec = specs[slot.workload] else { return nil }
+        if spec.isRemoved { return "nobody wants it any more" }
+        if spec.isForEachHost {
+            let isRight = slot.number == 0 && !isLeaving(slot, hostStatus.host)
+            return isRight ? nil : "this host isn't one for it any more"
+        }
+        if slot.number >= spec.count { return "fewer instances are wanted" }
+        if !spec.place.home.isEmpty, spec.place.home != hostStatus.host {
+            guard facts.leased.contains(slot.workload) || mayTakeAway(slot, spec, isChange: false, at: now)
+            else { return nil }
+            return "\(spec.place.home) is to run it"
+        }
+        // What is known from the disk alone ends nothing.
+        let others = otherHolders(of: slot).filter {
+            !knowledge.absent.contains($0) && !isLeased(slot.workload, on: $0)
+        }
+        if let winner = others.min(by: { precedes($0, $1, slot) }), precedes(winner, hostStatus.host, slot) {
+            let since = doubledSince[slot] ?? now
+            doubledSince[slot] = since
+            // Another version has to show that it works, before the former one goes.
+            if let other = self.claim(of: slot, by: winner),
+                other.standing == .starting || other.isOnTrial && other.version != claim.version
+            {
+                doubledSince[slot] = now
+            } else if now - since >= Limits.doubledSpan {
+                return "\(winner) runs it"
+            }
+            wake(at: since + Limits.doubledSpan)
+        } else {
+            doubledSince[slot] = nil
+        }
+        return giveUp(slot, spec, launch, at: now)
+    }
+
+    /// What doesn't run here goes to another host, if there is one that may have it.
+    private mutating func giveUp(
+        _ slot: Slot, _ spec: PlacedSpec, _ launch: Launch?, at now: MonotonicTime
+    ) -> String? {
+        let reason: String
+        if let launch {
+            // One of a former version changes, before it is anybody else's.
+            guard case .failing(let how) = launch.standing, launch.version == spec.version else { return nil }
+            reason = how
+        } else {
+            let since = unstartedSince[slot] ?? now
+            unstartedSince[slot] = since
+            guard now - since >= Limits.unstartedSpan else {
+                wake(at: since + Limits.unstartedSpan)
+                return nil
+            }
+            reason = "it couldn't be started"
+        }
+        guard knowledge.living.contains(where: { isFit(knowledge.hosts[$0]?.hostStatus, for: spec) }) else {
+            return nil
+        }
+        let refusal = HostStatus.Refusal(
+            version: spec.version, reason: "it failed here: \(reason)", kind: .failed)
+        failures[slot.workload] = (refusal, now + Limits.failureRestSpan)
+        hostStatus.refusals[slot.workload] = refusal
+        return "it fails here, and another host may run it"
+    }
+
+    func hasFailed(_ spec: PlacedSpec, on host: HostStatus) -> Bool {
+        guard let refusal = host.refusals[spec.workload] else { return false }
+        return refusal.version == spec.version && refusal.kind == .failed
+    }
+
+    func claim(of slot: Slot, by host: String) -> HostStatus.Assignment? {
+        host == hostStatus.host ? hostStatus.claims[slot] : knowledge.hosts[host]?.hostStatus.claims[slot]
+    }
+
+    /// Other hosts that have a slot and keep it, and live as far as is known, and those where it has run to its end.
+    private func otherHolders(of slot: Slot) -> [String] {
+        (knowledge.claimants[slot] ?? []).filter { host in
+            guard let claim = claim(of: slot, by: host) else { return false }
+            let mayLive = knowledge.living.contains(host) || knowledge.absent.contains(host)
+            return claim.standing != .ending && mayLive
+                || claim.standing == .completed && claim.version == specs[slot.workload]?.version
+        }
+    }
+
+    /// Whether another living host has an instance that is ready.
+    package func isServedElsewhere(_ name: WorkloadName) -> Bool {
+        (0..<max(1, specs[name]?.count ?? 1)).contains { number in
+            let slot = Slot(name, number)
+            return (knowledge.claimants[slot] ?? []).contains { host in
+                knowledge.living.contains(host) && claim(of: slot, by: host)?.isServing == true
+            }
+        }
+    }
+
+    func holders(of slot: Slot) -> [String] {
+        let isOwn = hostStatus.claims[slot].map { $0.standing != .ending } ?? false
+        return otherHolders(of: slot) + (isOwn ? [hostStatus.host] : [])
+    }
+
+    /// Whether a host has the better claim: one that stays before one that hands over, and who ran it before.
+    private func precedes(_ one: String, _ other: String, _ slot: Slot) -> Bool {
+        func order(_ host: String) -> (Int, UInt64, UInt64) {
+            (
+                isLeaving(slot, host) ? 1 : 0, claim(of: slot, by: host)?.epoch ?? .max,
+                HostRanking.rank(host, for: slot)
+            )
+        }
+        return order(one) < order(other)
+    }
+
+    /// Whether a host has a slot that it is to hand over.
+    func isLeaving(_ slot: Slot, _ host: String) -> Bool {
+        guard let known = host == hostStatus.host ? hostStatus : knowledge.hosts[host]?.hostStatus,
+            let spec = specs[slot.workload]
+        else { return false }
+        return known.duty == .drained && !spec.ignoresDuty || known.claims[slot]?.standing == .leaving
+            || !spec.place.conditions.allSatisfy(known.meets)
+    }
+}
+
+extension HostStatus.Assignment {
+    fileprivate mutating func follow(_ launch: HostPlacer.Launch, isLeaving: Bool) {
+        standing = isLeaving && launch.standing == .ready ? .leaving : launch.claimed
+        isOnTrial = launch.isOnTrial
+        statedSigns = launch.signs == InstanceSigns(usualFor: standing) ? nil : launch.signs
+    }
+}
+
+extension HostPlacer.Launch {
+    /// As others are told.
+    fileprivate var claimed: HostStatus.Assignment.Standing {
+        switch standing {
+        case .ready: .ready
+        case .completed: .completed
+        case .ending: .ending
+        case .starting, .failing: .starting
+        }
+    }
+}

@@ -1,0 +1,122 @@
+// What a host says of itself for people who look, and for `mesh`, which decides by it where data lies. Other hosts go by its
+// pressure, its keys and its copies: none begins with an empty volume while a copy of it exists.
+
+import Primitives
+import SidecarProtocol
+
+extension HostStatus {
+    package struct Details: Hashable, Sendable {
+        /// When each named volume was last in use here, in seconds since 1970; of one in use, when that began.
+        package var volumeTimes: [String: UInt64] = [:]
+        /// Names that an operator's key of this host may place, as `IdentityPattern` writes them.
+        package var operates: [String] = []
+        /// Workloads that the host keeps for itself alone.
+        package var own: Set<WorkloadName> = []
+        /// The epochs of its volumes, and the copies that it keeps of other hosts' volumes.
+        package var volumeRecords: [VolumeRecord] = []
+        /// Whether it can send and keep copies of volumes; hosts of earlier releases can't.
+        package var copiesVolumes = false
+        /// In the order of their slots. Nil on hosts of earlier releases, which answer no queries of other hosts either.
+        package var instances: [InstanceStatus]?
+        /// Its part in the lease of each workload with `takeover`.
+        package var leases: [WorkloadName: LeaseStatus] = [:]
+        package var pressure: HostPressure?
+        /// The ports of its gateway. Nil on hosts of earlier releases, which have none and update no images.
+        package var ports: [GatewayPort]?
+
+        package init() {}
+
+        package func mayOperate(_ name: WorkloadName) -> Bool {
+            operates.contains {
+                (try? IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil))?.matches(name)
+                    == true
+            }
+        }
+
+        /// Its copies that hold any of these volumes.
+        package func copies(of volumes: [String]) -> [VolumeRecord] {
+            volumeRecords.filter { $0.isCopy && $0.volumes.contains(where: volumes.contains) }
+        }
+
+        /// Of a volume that lies here; nil where no order has given it one.
+        package func record(of volume: String) -> VolumeRecord? {
+            volumeRecords.first { !$0.isCopy && $0.volumes == [volume] }
+        }
+
+        private enum Key {
+            static let volumeTimes: UInt64 = 80
+            static let operates: UInt64 = 82
+            static let own: UInt64 = 84
+            static let instances: UInt64 = 180
+            static let volumeRecords: UInt64 = 120
+            static let leases: UInt64 = 160
+            static let pressure: UInt64 = 140
+            static let ports: UInt64 = 142
+        }
+
+        /// Passed over by hosts that don't know them.
+        static let keys: Set<UInt64> = [
+            Key.volumeTimes, Key.operates, Key.own, Key.volumeRecords, Key.pressure, Key.ports, Key.leases,
+            Key.instances,
+        ]
+
+        func write(into fields: inout CBORFields) {
+            if !volumeTimes.isEmpty {
+                fields[Key.volumeTimes] = .array(
+                    volumeTimes.sorted { $0.key < $1.key }.map {
+                        .array([.text($0.key), .unsigned($0.value)])
+                    })
+            }
+            fields[Key.instances] = instances.map { .array($0.map(\.item)) }
+            if copiesVolumes { fields[Key.volumeRecords] = .array(volumeRecords.map(\.item)) }
+            if !leases.isEmpty {
+                fields[Key.leases] = .array(
+                    leases.sorted { $0.key < $1.key }.map { .array([Slot($0.key).item, $0.value.item]) })
+            }
+            fields[Key.pressure] = pressure.map(\.item)
+            fields[Key.ports] = ports.map { .array($0.map(\.item)) }
+            if !operates.isEmpty { fields[Key.operates] = .array(operates.map { .text($0) }) }
+            if !own.isEmpty {
+                fields[Key.own] = .array(
+                    own.sorted().map { .array([.text($0.namespace), .text($0.name)]) })
+            }
+        }
+
+        init(_ fields: CBORFields) throws(CBORError) {
+            for item in try Details.items(Key.volumeTimes, fields) {
+                guard case .array(let parts) = item, parts.count >= 2, case .text(let volume) = parts[0],
+                    case .unsigned(let time) = parts[1]
+                else { throw .unexpected(field: "volume times") }
+                volumeTimes[volume] = time
+            }
+            pressure = fields[Key.pressure].flatMap(HostPressure.init)
+            ports = fields[Key.ports].map(GatewayPort.list)
+            if case .array(let items)? = fields[Key.instances] {
+                instances = items.compactMap(InstanceStatus.init)
+            }
+            copiesVolumes = fields[Key.volumeRecords] != nil
+            for item in try Details.items(Key.volumeRecords, fields) {
+                volumeRecords.append(try VolumeRecord(item))
+            }
+            for item in try Details.items(Key.leases, fields) {
+                guard case .array(let parts) = item, parts.count >= 2 else {
+                    throw .unexpected(field: "leases")
+                }
+                leases[try Slot(parts[0]).workload] = try LeaseStatus(parts[1])
+            }
+            if fields[Key.operates] != nil { operates = try fields.texts(Key.operates, "operated names") }
+            for item in try Details.items(Key.own, fields) {
+                guard case .array(let parts) = item, parts.count >= 2, case .text(let namespace) = parts[0],
+                    case .text(let name) = parts[1],
+                    let workload = try? WorkloadName(namespace: namespace, name: name)
+                else { throw .unexpected(field: "own workloads") }
+                own.insert(workload)
+            }
+        }
+
+        private static func items(_ key: UInt64, _ fields: CBORFields) throws(CBORError) -> [CBOR] {
+            guard fields[key] != nil else { return [] }
+            return try fields.array(key, "details of a host")
+        }
+    }
+}

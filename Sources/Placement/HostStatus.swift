@@ -1,0 +1,273 @@
+// What one host says of itself to all others: what it has, what it runs, and whom it asks to run something. Nobody else
+// writes it.
+
+import Primitives
+import SidecarProtocol
+
+package struct HostStatus: Hashable, Sendable {
+    package enum Duty: String, Sendable {
+        case open
+        /// It keeps what it has, and takes nothing more.
+        case cordoned
+        /// It hands over what it has.
+        case drained
+    }
+
+    /// Something that the host runs, or is starting.
+    package struct Assignment: Hashable, Sendable {
+        package enum Standing: UInt64, Sendable {
+            case starting = 0
+            case ready = 1
+            /// It has run to its end, and is not to be run again.
+            case completed = 2
+            /// It was told to end, and still runs.
+            case ending = 3
+            /// It runs until another host has it ready by a newer spec.
+            case leaving = 4
+        }
+
+        /// Rises with each host that takes the slot over.
+        package var epoch: UInt64
+        /// Of the spec that it runs by.
+        package var version: UInt64
+        package var standing: Standing
+        /// It is ready, and hasn't run for long enough to show that its version works.
+        package var isOnTrial = false
+        /// Nil for the usual ones.
+        var statedSigns: InstanceSigns?
+        package var signs: InstanceSigns { statedSigns ?? InstanceSigns(usualFor: standing) }
+
+        package init(epoch: UInt64, version: UInt64, standing: Standing) {
+            (self.epoch, self.version, self.standing) = (epoch, version, standing)
+        }
+
+        /// It is ready, or has done its work.
+        var isServing: Bool { standing != .starting && standing != .ending }
+        /// Whether its version works there.
+        var isProved: Bool { isServing && !isOnTrial }
+    }
+
+    /// Who is to take a slot.
+    package struct Reservation: Hashable, Sendable {
+        package var host: String
+        /// That its claim gets. Once a claim has it, or a later one, nobody is asked any more.
+        package var epoch: UInt64
+    }
+
+    /// Why the host doesn't take a workload.
+    package struct Refusal: Hashable, Sendable {
+        package enum Kind: UInt64, Sendable {
+            /// The host lacks something.
+            case obstacle = 0
+            /// It was tried there in vain, and given up.
+            case failed = 1
+            /// It is there, and ends again and again.
+            case failing = 2
+
+            /// Hosts of earlier versions have nothing but the reason.
+            init(earlier reason: String) {
+                self =
+                    reason.hasPrefix("it failed here: ")
+                    ? .failed : reason.hasPrefix("it fails here: ") ? .failing : .obstacle
+            }
+        }
+
+        /// Of the spec that it is about.
+        package var version: UInt64
+        package var reason: String
+        package var kind: Kind
+
+        package init(version: UInt64, reason: String, kind: Kind = .obstacle) {
+            (self.version, self.reason, self.kind) = (version, reason, kind)
+        }
+    }
+
+    /// How many instances of a workload there are to be, where that goes by their work and this host decides it.
+    package struct Count: Hashable, Sendable {
+        package var number: UInt64
+        /// For people who look.
+        package var reason: String
+
+        package init(number: UInt64, reason: String) { (self.number, self.reason) = (number, reason) }
+    }
+
+    package var host: String
+    /// When it began to keep this host status, by its wall clock, and how often it has changed it since: the order of host statuses.
+    package var begun: UInt64
+    package var number: UInt64 = 0
+    package var duty = Duty.open
+    package var capacity = PlaceSettings.Reserve()
+    package var labels: [String: String] = [:]
+    /// Named volumes that lie here, as `NAMESPACE/NAME`.
+    package var volumes: Set<String> = []
+    package var claims: [Slot: Assignment] = [:]
+    /// Which host is to take a slot, by the word of this one.
+    package var asks: [Slot: Reservation] = [:]
+    package var refusals: [WorkloadName: Refusal] = [:]
+    package var counts: [WorkloadName: Count] = [:]
+    package var setbacks: [Setback] = []
+    package var details = Details()
+
+    package init(host: String, begun: UInt64) { (self.host, self.begun) = (host, begun) }
+
+    func isLater(than other: HostStatus) -> Bool { (begun, number) > (other.begun, other.number) }
+
+    /// Whether the host's own properties meet a condition.
+    package func meets(_ condition: PlaceSettings.Condition) -> Bool {
+        var value = condition.label == "host" ? host : labels[condition.label]
+        // `zone` and what Kubernetes calls it are one label under several names.
+        if value == nil, Zone.labels.contains(condition.label) {
+            value = Zone.labels.lazy.compactMap { labels[$0] }.first
+        }
+        return (value == condition.value) == condition.isWanted
+    }
+}
+
+// MARK: - Encoding
+
+extension HostStatus {
+    private enum Key {
+        static let host: UInt64 = 2
+        static let begun: UInt64 = 3
+        static let number: UInt64 = 4
+        static let duty: UInt64 = 5
+        static let capacity: UInt64 = 6
+        static let labels: UInt64 = 7
+        static let volumes: UInt64 = 8
+        static let claims: UInt64 = 9
+        static let asks: UInt64 = 10
+        static let refusals: UInt64 = 11
+        /// Passed over by hosts that don't know it.
+        static let counts: UInt64 = 64
+        static let setbacks: UInt64 = 68
+    }
+
+    package func encoded() -> [UInt8] {
+        var fields = VersionedFields()
+        fields.known[Key.host] = .text(host)
+        fields.known[Key.begun] = .unsigned(begun)
+        fields.known[Key.number] = .unsigned(number)
+        fields.known[Key.duty] = .text(duty.rawValue)
+        fields.known[Key.capacity] = .array([.unsigned(capacity.memory), .unsigned(capacity.processors)])
+        fields.known[Key.labels] = .map(labels.map { CBOR.Pair(.text($0.key), .text($0.value)) })
+        fields.known[Key.volumes] = .array(volumes.sorted().map { .text($0) })
+        fields.known[Key.claims] = .array(
+            claims.sorted { $0.key < $1.key }.map { slot, claim -> CBOR in
+                let numbers = [claim.epoch, claim.version, claim.standing.rawValue].map { CBOR.unsigned($0) }
+                let signs = claim.statedSigns.map { [CBOR.unsigned($0.rawValue)] } ?? []
+                let isLonger = claim.isOnTrial || !signs.isEmpty
+                return .array([slot.item] + numbers + (isLonger ? [CBOR.bool(claim.isOnTrial)] + signs : []))
+            })
+        fields.known[Key.asks] = .array(
+            asks.sorted { $0.key < $1.key }.map { slot, ask in
+                .array([slot.item, .text(ask.host), .unsigned(ask.epoch)])
+            })
+        fields.known[Key.refusals] = .array(
+            refusals.sorted { $0.key < $1.key }.map { name, refusal in
+                .array([
+                    .text(name.namespace), .text(name.name), .unsigned(refusal.version),
+                    .text(refusal.reason), .unsigned(refusal.kind.rawValue),
+                ])
+            })
+        if !counts.isEmpty {
+            fields.known[Key.counts] = .array(
+                counts.sorted { $0.key < $1.key }.map { name, count in
+                    .array([
+                        .text(name.namespace), .text(name.name), .unsigned(count.number), .text(count.reason),
+                    ])
+                })
+        }
+        if !setbacks.isEmpty { fields.known[Key.setbacks] = .array(setbacks.map(\.item)) }
+        details.write(into: &fields.known)
+        return fields.encoded()
+    }
+
+    package init(canonical bytes: [UInt8]) throws(VersionedFields.Refusal) {
+        let fields = try VersionedFields(
+            canonical: bytes, of: "host status", keys: Key.host...Key.refusals,
+            later: Details.keys.union([Key.counts, Key.setbacks])
+        ).known
+        do throws(CBORError) { try self.init(fields) } catch { throw .malformed(error) }
+    }
+
+    private init(_ fields: CBORFields) throws(CBORError) {
+        self.init(host: try fields.text(Key.host, "host"), begun: try fields.unsigned(Key.begun, "begun"))
+        number = try fields.unsigned(Key.number, "number")
+        // A duty of a later version is one that takes no work.
+        duty = Duty(rawValue: try fields.text(Key.duty, "duty")) ?? .cordoned
+        let amounts = try HostStatus.numbers(fields[Key.capacity] ?? .null, from: 0, atLeast: 2)
+        (capacity.memory, capacity.processors) = (amounts[0], amounts[1])
+        guard case .map(let pairs)? = fields[Key.labels] else { throw .unexpected(field: "labels") }
+        for pair in pairs {
+            guard case .text(let name) = pair.key, case .text(let value) = pair.value else {
+                throw .unexpected(field: "labels")
+            }
+            labels[name] = value
+        }
+        volumes = Set(try fields.texts(Key.volumes, "volumes"))
+        for item in try fields.array(Key.claims, "claims") {
+            let numbers = try HostStatus.numbers(item, from: 1, atLeast: 3)
+            var claim = Assignment(
+                epoch: numbers[0], version: numbers[1],
+                standing: Assignment.Standing(rawValue: numbers[2]) ?? .starting)
+            if case .array(let parts) = item, parts.count > 4 {
+                claim.isOnTrial = parts[4] == .bool(true)
+                if case .unsigned(let signs)? = parts.dropFirst(5).first {
+                    claim.statedSigns = InstanceSigns(rawValue: signs)
+                }
+            }
+            claims[try HostStatus.slot(item)] = claim
+        }
+        for item in try fields.array(Key.asks, "asks") {
+            guard case .array(let parts) = item, parts.count >= 3, case .text(let host) = parts[1],
+                case .unsigned(let epoch) = parts[2]
+            else { throw .unexpected(field: "asks") }
+            asks[try HostStatus.slot(item)] = Reservation(host: host, epoch: epoch)
+        }
+        for item in try fields.array(Key.refusals, "refusals") {
+            guard case .array(let parts) = item, parts.count >= 4, case .text(let namespace) = parts[0],
+                case .text(let name) = parts[1], case .unsigned(let version) = parts[2],
+                case .text(let reason) = parts[3],
+                let workload = try? WorkloadName(namespace: namespace, name: name)
+            else { throw .unexpected(field: "refusals") }
+            var kind = Refusal.Kind(earlier: reason)
+            if parts.count > 4, case .unsigned(let number) = parts[4] {
+                kind = Refusal.Kind(rawValue: number) ?? .obstacle
+            }
+            refusals[workload] = Refusal(version: version, reason: reason, kind: kind)
+        }
+        if fields[Key.counts] != nil { try readCounts(fields) }
+        if case .array(let items)? = fields[Key.setbacks] { setbacks = items.compactMap(Setback.init) }
+        details = try Details(fields)
+    }
+
+    private mutating func readCounts(_ fields: CBORFields) throws(CBORError) {
+        for item in try fields.array(Key.counts, "counts") {
+            guard case .array(let parts) = item, parts.count >= 4, case .text(let namespace) = parts[0],
+                case .text(let name) = parts[1], case .unsigned(let number) = parts[2],
+                case .text(let reason) = parts[3],
+                let workload = try? WorkloadName(namespace: namespace, name: name)
+            else { throw .unexpected(field: "counts") }
+            counts[workload] = Count(number: number, reason: reason)
+        }
+    }
+
+    private static func slot(_ item: CBOR) throws(CBORError) -> Slot {
+        guard case .array(let parts) = item, let first = parts.first else { throw .unexpected(field: "slot") }
+        return try Slot(first)
+    }
+
+    private static func numbers(
+        _ item: CBOR, from start: Int, atLeast count: Int
+    ) throws(CBORError) -> [UInt64] {
+        guard case .array(let parts) = item, parts.count >= start + count else {
+            throw .unexpected(field: "numbers")
+        }
+        var numbers: [UInt64] = []
+        for part in parts[start..<start + count] {
+            guard case .unsigned(let number) = part else { throw .unexpected(field: "number") }
+            numbers.append(number)
+        }
+        return numbers
+    }
+}

@@ -1,0 +1,48 @@
+// What hosts have to know of a spec to decide which of them runs it.
+
+import Primitives
+import SidecarProtocol
+
+package struct PlacedSpec: Hashable, Sendable {
+    package var workload: WorkloadName
+    /// Another one for each other content.
+    package var version: UInt64
+    package var place: PlaceSettings
+    /// Named volumes that it has, as `NAMESPACE/NAME`.
+    package var volumes: Set<String> = []
+    package var needs: [Need] = []
+    /// How many there are to be now, where their number goes by their work.
+    var scaled: UInt64?
+    /// Whether nobody wants it any more. A spec that is merely not there ends nothing.
+    package var isRemoved = false
+    /// Whether it runs on a host that is cordoned or drained, too: mesh's own services of one host do.
+    package var ignoresDuty = false
+
+    package init(workload: WorkloadName, version: UInt64, place: PlaceSettings = PlaceSettings()) {
+        (self.workload, self.version, self.place) = (workload, version, place)
+    }
+
+    package init(_ work: PlacedList.Work) {
+        self.init(workload: work.workload, version: work.version, place: work.place)
+        (volumes, needs) = (Set(work.volumes), work.needs)
+    }
+
+    var count: UInt32 {
+        guard !isRemoved, case .number(let number) = place.count else { return 0 }
+        let wanted = isScaled ? place.range?.clamped(scaled ?? number) ?? number : number
+        return UInt32(clamping: min(wanted, Limits.instancesMaximum))
+    }
+
+    /// Whether the next one may be ready before the last one ends.
+    var mayOverlap: Bool { count == 1 && mayMove }
+
+    var mayMove: Bool { !place.endsFirst && place.home.isEmpty && volumes.isEmpty }
+
+    /// Whether the number of its instances goes by their work.
+    var isScaled: Bool { !isRemoved && place.range != nil && place.count != .number(0) }
+
+    /// Whether any instance is to run.
+    var isWanted: Bool { count > 0 || isForEachHost }
+
+    var isForEachHost: Bool { !isRemoved && place.count == .eachHost }
+}

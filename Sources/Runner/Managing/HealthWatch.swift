@@ -1,0 +1,64 @@
+// Whether a program that runs does its work: when it is checked, and what its answers amount to. Pure.
+//
+// Theory of operation
+//
+//   starting ── a check is well ──► healthy ── so many in a row aren't ──► unhealthy ── one is well ──► healthy
+//       └──────────── none was, and its time is over ─────────────────────────▲
+//
+//   While it starts it is asked more often, so that whoever waits for it hears of it soon, and failures don't count. What
+//   can't be asked, since its launch has no room or is another version's, is neither well nor ill.
+
+import Primitives
+import SidecarProtocol
+
+package struct HealthWatch: Sendable {
+    package enum Answer: Hashable, Sendable {
+        case well
+        case ill(String)
+        case notAsked(String)
+    }
+
+    package let check: HealthCheck
+    package private(set) var health = ManagedWorkload.Health(state: .starting, reason: "")
+    /// When the next check is due, or when the one that runs has taken too long.
+    package private(set) var next: MonotonicTime
+    package private(set) var isChecking = false
+    private let startsUntil: MonotonicTime
+    private var pause = Limits.firstHealthPause
+    private var failures: UInt32 = 0
+
+    package init(_ check: HealthCheck, at now: MonotonicTime) {
+        self.check = check
+        next = now + min(pause, check.startInterval)
+        startsUntil = now + check.startPeriod + check.interval * UInt64(check.retries)
+    }
+
+    package mutating func begin(at now: MonotonicTime) {
+        isChecking = true
+        next = now + check.timeout
+    }
+
+    /// - Returns: whether it has just become unhealthy.
+    package mutating func finish(_ answer: Answer, at now: MonotonicTime) -> Bool {
+        isChecking = false
+        let was = health.state
+        switch answer {
+        case .well:
+            failures = 0
+            health = ManagedWorkload.Health(state: .healthy, reason: "")
+        case .ill(let reason):
+            failures += 1
+            health.reason = reason
+            let isOver = was == .starting ? now >= startsUntil : failures >= check.retries
+            if isOver { health.state = .unhealthy }
+        case .notAsked(let reason): health.reason = reason
+        }
+        if health.state == .starting {
+            next = now + min(pause, check.startInterval, check.interval)
+            pause = pause * 2
+        } else {
+            next = now + check.interval
+        }
+        return was != .unhealthy && health.state == .unhealthy
+    }
+}

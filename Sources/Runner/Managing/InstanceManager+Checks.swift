@@ -1,0 +1,83 @@
+// What is asked of a program that runs, and what its answers amount to: for a workload as a whole, and for each of several
+// programs that has checks of its own.
+
+import Primitives
+import SidecarProtocol
+
+extension InstanceManager {
+    /// What is asked of a program that runs.
+    package enum Question: Hashable, Sendable {
+        case health
+        case readiness
+        /// The same of one of several programs.
+        case healthOf(String)
+        case readinessOf(String)
+
+        var isReadiness: Bool {
+            switch self {
+            case .readiness, .readinessOf: true
+            case .health, .healthOf: false
+            }
+        }
+
+        /// The program's name for messages; empty for the workload.
+        var program: String {
+            switch self {
+            case .health, .readiness: ""
+            case .healthOf(let name), .readinessOf(let name): name
+            }
+        }
+    }
+}
+
+extension WorkloadSpec {
+    /// What is to be asked of it, in this order.
+    var questions: [(question: InstanceManager.Question, check: HealthCheck)] {
+        var found: [(InstanceManager.Question, HealthCheck?)] = [
+            (.health, health), (.readiness, readiness?.check),
+        ]
+        for check in checks {
+            found.append((.healthOf(check.program), check.health))
+            found.append((.readinessOf(check.program), readiness == nil ? nil : check.readiness))
+        }
+        return found.compactMap { question, check in check.map { (question, $0) } }
+    }
+
+    func watches(at now: MonotonicTime) -> [InstanceManager.Question: HealthWatch] {
+        Dictionary(uniqueKeysWithValues: questions.map { ($0.question, HealthWatch($0.check, at: now)) })
+    }
+}
+
+extension InstanceManager.Kept {
+    package var health: HealthWatch? { watches[.health] }
+    package var readiness: HealthWatch? { watches[.readiness] }
+
+    /// Whether callers are to find it.
+    package var isReady: Bool {
+        func isWell(_ watch: HealthWatch?) -> Bool { watch?.health.state == .healthy }
+        switch spec.readiness {
+        case nil: return true
+        case .healthy?, .check?: if !isWell(readiness ?? health) { return false }
+        case .programs?: break
+        }
+        return watches.allSatisfy { question, watch in
+            if case .readinessOf = question { isWell(watch) } else { true }
+        }
+    }
+
+    /// That of the workload, or of the program that is worst; nil where nobody asks.
+    package var standing: ManagedWorkload.Health? {
+        var worst = health?.health
+        for check in spec.checks {
+            let watch = watches[.healthOf(check.program)] ?? watches[.readinessOf(check.program)]
+            guard var other = watch?.health else { continue }
+            if !other.reason.isEmpty { other.reason = "\(check.program): \(other.reason)" }
+            let order: [ManagedWorkload.Health.State] = [.healthy, .starting, .unhealthy]
+            func rank(_ health: ManagedWorkload.Health?) -> Int {
+                health.flatMap { order.firstIndex(of: $0.state) } ?? -1
+            }
+            if rank(other) > rank(worst) { worst = other }
+        }
+        return worst
+    }
+}

@@ -1,0 +1,92 @@
+// The state of this host's instances, as their placer is told of it.
+
+import Placement
+import Primitives
+import SidecarProtocol
+
+extension InstanceManager {
+    struct Launches {
+        var all: [Slot: HostPlacer.Launch] = [:]
+        /// When one of them is another by time alone.
+        var next: MonotonicTime?
+    }
+
+    /// - Parameter reloading: slots whose sidecars have yet to confirm a new config.
+    func launches(in scope: OrderScope, reloading: Set<Slot> = [], at now: MonotonicTime) -> Launches {
+        var launches = Launches()
+        // A change is over once the predecessor has ended.
+        let unsettled = reloading.union(kept.values.filter(\.isPredecessor).map { Slot($0.slot.workload) })
+        for entry in kept.values where entry.placement.scope == scope && !entry.isExtra {
+            var launch = HostPlacer.Launch(
+                epoch: entry.placement.epoch, version: entry.placement.version, standing: .starting)
+            switch entry.phase {
+            case .running(let process, let since):
+                let next = describe(running: entry, begun: begun[process], since: since, &launch, at: now)
+                launches.next = .earlier(launches.next, next)
+                if unsettled.contains(entry.slot) { launch.signs?.remove(.settled) }
+            case .ending where !entry.isWanted: launch.standing = .ending
+            case .ending: launch.signs = entry.endsUnhealthy == nil ? [] : .unhealthy
+            // A stopped one is kept for people who look, and for what it has changed in its image.
+            case .idle where !entry.isWanted: continue
+            case .idle(let due): describe(idle: entry, startsAgain: due != nil, &launch)
+            }
+            launches.all[entry.slot] = launch
+        }
+        return launches
+    }
+
+    /// - Returns: when to look again.
+    private func describe(
+        running entry: Kept, begun: MonotonicTime?, since: MonotonicTime, _ launch: inout HostPlacer.Launch,
+        at now: MonotonicTime
+    ) -> MonotonicTime? {
+        let health = entry.standing?.state
+        var signs: InstanceSigns = health == .unhealthy ? .unhealthy : []
+        defer { launch.signs = signs }
+        guard let begun else {
+            // Nothing tells the runner of a program's start.
+            return now + (now - since < .seconds(2) ? .milliseconds(10) : Limits.startedSpan)
+        }
+        let (settled, proved) = (begun + Limits.startedSpan, begun + Limits.provingSpan)
+        let isChecked = health != nil || entry.spec.readiness != nil
+        signs.insert(.started)
+        if health == .healthy { signs.insert(.healthy) }
+        if settled <= now { signs.insert(.settled) }
+        if entry.isReady, health ?? .healthy == .healthy, isChecked || settled <= now {
+            signs.formUnion(.ready)
+            launch.standing = .ready
+            launch.isOnTrial =
+                !isChecked && !IdentityPattern.meshOwn.matches(entry.slot.workload) && now < proved
+        }
+        return settled > now ? settled : launch.isOnTrial ? proved : nil
+    }
+
+    private func describe(idle entry: Kept, startsAgain: Bool, _ launch: inout HostPlacer.Launch) {
+        let text = entry.lastEnd?.text ?? ""
+        guard !startsAgain else {
+            launch.signs = entry.failures > 0 ? .ended : []
+            if entry.failures >= Limits.failuresBeforeMove { launch.standing = .failing(text) }
+            return
+        }
+        let isClean = entry.lastEnd?.isClean ?? true
+        var signs: InstanceSigns = isClean ? [.started, .settled] : .ended
+        if case .exited(code: 0, _)? = entry.lastEnd { signs.insert(.succeeded) }
+        if entry.spec.schedule.isSet {
+            // It waits for its time, which is all that it is to do.
+            signs.formUnion(.ready)
+            launch.standing = .ready
+        } else {
+            launch.standing = isClean ? .completed : .failing(text)
+        }
+        launch.signs = signs
+    }
+}
+
+extension Limits {
+    /// A program that still runs after this time has started well.
+    package static let startedSpan = MonotonicTime.Span.milliseconds(200)
+    /// A new version whose program has run for so long has proved itself, where no check says so earlier.
+    package static let provingSpan = MonotonicTime.Span.seconds(5)
+    /// A program that has ended so often in a row is another host's to try, if there is one.
+    static let failuresBeforeMove = 3
+}

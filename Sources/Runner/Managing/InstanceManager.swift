@@ -1,0 +1,358 @@
+// Starts, watches and ends the instances that a placer has assigned to this host. Pure: time is an argument, and the things
+// to do come back as orders.
+//
+// Theory of operation
+//
+//   idle ── due ──► running ── asked to end ──► ending ── patience over ──► SIGKILL
+//    ▲                 │                           │
+//    └──── ended ──────┴───────────────────────────┘
+//
+//   A program that ends by itself is started again after a pause, which doubles with each end in a row, so that one
+//   that ends at once for ever costs next to nothing. One that ran for longer than the longest pause begins anew.
+//   What was ended on purpose starts again without a pause, if at all.
+
+import Primitives
+import SidecarProtocol
+
+package struct InstanceManager: Sendable {
+    package enum Order: Hashable, Sendable {
+        case start(Slot)
+        case signal(Slot, process: Int32, isLast: Bool)
+        /// Nothing of it runs any more, and its folder goes.
+        case remove(Slot)
+        /// Ask whether it does its work, and say `checked`.
+        case check(Slot, process: Int32, of: Question = .health)
+        /// The check that runs has taken too long.
+        case abandonCheck(Slot, of: Question = .health)
+        /// Tell its sidecar whether callers are to find it.
+        case tell(Slot, process: Int32, isReady: Bool)
+        /// End this one of its programs, which its launch then starts anew.
+        case end(Slot, process: Int32, program: String)
+    }
+
+    package enum Phase: Hashable, Sendable {
+        /// `due`: when it is started; nil where nobody wants that.
+        case idle(due: MonotonicTime?)
+        case running(process: Int32, since: MonotonicTime)
+        /// `killAt`: nil once SIGKILL was sent.
+        case ending(process: Int32, since: MonotonicTime, killAt: MonotonicTime?)
+
+        var isEnding: Bool { if case .ending = self { true } else { false } }
+
+        var process: Int32? {
+            switch self {
+            case .idle: nil
+            case .running(let process, _), .ending(let process, _, _): process
+            }
+        }
+    }
+
+    /// The placer's decision by which a slot is here.
+    package struct Placement: Hashable, Sendable {
+        package var scope: OrderScope
+        package var epoch: UInt64
+        package var version: UInt64
+
+        package init(_ scope: OrderScope, epoch: UInt64, version: UInt64) {
+            (self.scope, self.epoch, self.version) = (scope, epoch, version)
+        }
+    }
+
+    package struct Kept: Sendable {
+        package internal(set) var slot: Slot
+        package internal(set) var spec: WorkloadSpec
+        package fileprivate(set) var placement: Placement
+        /// False once somebody has stopped it.
+        package fileprivate(set) var isWanted: Bool
+        package internal(set) var phase: Phase
+        package fileprivate(set) var lastEnd: ProcessEnd?
+        /// Of the process that runs.
+        package fileprivate(set) var watches: [Question: HealthWatch] = [:]
+        package fileprivate(set) var isForgotten = false
+        /// It has a schedule, and runs once more without waiting for it.
+        var runsAgain = false
+        /// Why the runner has ended it by itself; nil where it hasn't.
+        var endsUnhealthy: String?
+        /// Ends in a row that nobody asked for.
+        package internal(set) var failures = 0
+        var starts: UInt64 = 0
+        var changedAt: MonotonicTime
+    }
+
+    package internal(set) var kept: [Slot: Kept] = [:]
+    /// Launches whose program is known to run, and since when.
+    package var begun: [Int32: MonotonicTime] = [:]
+    /// Slots that aren't started now, since their needs aren't met.
+    package var held: Set<Slot> = []
+    /// Whether nothing is started any more, since the host ends.
+    private var isClosing = false
+
+    package init() {}
+
+    func instances(of workload: WorkloadName) -> [Kept] {
+        kept.values.filter { $0.slot.workload == workload }.sorted { $0.slot < $1.slot }
+    }
+
+    // MARK: Specs
+
+    /// Runs an instance by this spec. A program that runs by an earlier one is started anew.
+    package mutating func keep(
+        _ spec: WorkloadSpec, as number: UInt32 = 0, by placement: Placement, at now: MonotonicTime
+    ) -> [Order] {
+        let slot = Slot(spec.workload, number)
+        guard var entry = kept[slot] else {
+            kept[slot] = Kept(
+                slot: slot, spec: spec, placement: placement, isWanted: true,
+                phase: .idle(due: spec.schedule.isSet ? nil : now), changedAt: now)
+            return []
+        }
+        // A scheduled run goes on by the spec that it began with.
+        let goesOn = spec.schedule.isSet && entry.spec.schedule.isSet && entry.isRunning
+        (entry.spec, entry.placement, entry.isWanted, entry.isForgotten) = (spec, placement, true, false)
+        guard goesOn else { return change(entry, at: now) }
+        kept[slot] = entry
+        return []
+    }
+
+    /// Has an instance follow a spec that needs no new start.
+    package mutating func update(
+        _ slot: Slot, to spec: WorkloadSpec, by placement: Placement, at now: MonotonicTime
+    ) -> [Order] {
+        guard var entry = kept[slot] else { return [] }
+        let hadReadiness = entry.spec.readiness != nil
+        (entry.spec, entry.placement) = (spec, placement)
+        defer { kept[slot] = entry }
+        guard case .running(let process, _) = entry.phase else { return [] }
+        let before = entry.watches
+        entry.watches = spec.watches(at: now)
+        for (question, watch) in before where entry.watches[question]?.check == watch.check {
+            entry.watches[question] = watch
+        }
+        // No check would say it any more.
+        return hadReadiness && spec.readiness == nil ? [.tell(slot, process: process, isReady: true)] : []
+    }
+
+    /// An instance of an earlier runner.
+    ///
+    /// - Parameters:
+    ///   - process: the launch that runs since then.
+    ///   - end: of its last run, where it isn't started again after that.
+    package mutating func recall(
+        _ spec: WorkloadSpec, as number: UInt32 = 0, by placement: Placement, isWanted: Bool, process: Int32?,
+        end: ProcessEnd? = nil, at now: MonotonicTime
+    ) -> [Order] {
+        let slot = Slot(spec.workload, number)
+        let phase: Phase =
+            process.map { .running(process: $0, since: now) }
+            ?? .idle(due: isWanted && end == nil && !spec.schedule.isSet ? now : nil)
+        kept[slot] = Kept(
+            slot: slot, spec: spec, placement: placement, isWanted: isWanted, phase: phase,
+            lastEnd: process == nil ? end : nil, watches: process == nil ? [:] : spec.watches(at: now),
+            starts: process == nil ? 0 : 1, changedAt: now)
+        return isWanted || process == nil ? [] : stop(slot, at: now)
+    }
+
+    package mutating func stop(_ name: Slot, at now: MonotonicTime) -> [Order] {
+        guard var entry = kept[name] else { return [] }
+        entry.isWanted = false
+        return change(entry, at: now)
+    }
+
+    package mutating func restart(_ name: Slot, at now: MonotonicTime) -> [Order] {
+        guard var entry = kept[name], !entry.isExtra else { return [] }
+        entry.isWanted = true
+        entry.runsAgain = entry.spec.schedule.isSet
+        return change(entry, at: now)
+    }
+
+    package mutating func forget(_ name: Slot, at now: MonotonicTime) -> [Order] {
+        guard var entry = kept[name] else { return [] }
+        entry.isWanted = false
+        entry.isForgotten = true
+        return change(entry, at: now)
+    }
+
+    private mutating func change(_ changed: Kept, at now: MonotonicTime) -> [Order] {
+        var entry = changed
+        let name = entry.slot
+        if entry.isForgotten, entry.phase.process == nil {
+            kept[name] = nil
+            return [.remove(name)]
+        }
+        defer { kept[name] = entry }
+        entry.failures = 0
+        switch entry.phase {
+        case .idle:
+            entry.phase = .idle(due: entry.startsAtOnce ? now : nil)
+            entry.changedAt = now
+            return []
+        case .running(let process, let since):
+            entry.phase = .ending(process: process, since: since, killAt: now + entry.spec.patience)
+            entry.changedAt = now
+            return [.signal(name, process: process, isLast: false)]
+        case .ending: return []
+        }
+    }
+
+    /// Ends all that runs, and changes nothing of what is wanted: the next runner starts it again.
+    package mutating func close(at now: MonotonicTime) -> [Order] {
+        isClosing = true
+        return kept.values.sorted { $0.slot < $1.slot }
+            .flatMap { change($0, at: now) }
+    }
+
+    // MARK: Processes
+
+    package mutating func started(_ name: Slot, process: Int32, at now: MonotonicTime) {
+        guard var entry = kept[name] else { return }
+        entry.phase = .running(process: process, since: now)
+        entry.watches = entry.spec.watches(at: now)
+        entry.starts += 1
+        entry.runsAgain = false
+        entry.changedAt = now
+        kept[name] = entry
+    }
+
+    /// A launch has ended, or couldn't be started.
+    package mutating func ended(_ name: Slot, _ end: ProcessEnd, at now: MonotonicTime) -> [Order] {
+        guard var entry = kept[name] else { return [] }
+        let wasUnhealthy = entry.endsUnhealthy
+        entry.lastEnd = wasUnhealthy.map { .unhealthy($0) } ?? end
+        entry.endsUnhealthy = nil
+        entry.watches = [:]
+        entry.changedAt = now
+        if entry.isForgotten {
+            kept[name] = nil
+            return [.remove(name)]
+        }
+        switch entry.phase {
+        case .ending(_, let since, _) where wasUnhealthy != nil && entry.isWanted:
+            entry.failures = now - since >= Limits.restartPauseMaximum ? 1 : entry.failures + 1
+            entry.phase = .idle(due: entry.nextStart(after: .unhealthy(""), at: now))
+        case .ending:
+            entry.phase = .idle(due: entry.startsAtOnce ? now : nil)
+        case .running(_, let since) where now - since >= Limits.restartPauseMaximum:
+            entry.failures = 1
+            entry.phase = .idle(due: entry.nextStart(after: end, at: now))
+        case .running, .idle:
+            entry.failures += 1
+            entry.phase = .idle(due: entry.nextStart(after: end, at: now))
+        }
+        let isOver = entry.isExtra && entry.phase == .idle(due: nil)
+        kept[name] = isOver ? nil : entry
+        return isOver ? [.remove(name)] : []
+    }
+
+    /// What a check has found. One of an earlier process counts for nothing.
+    package mutating func checked(
+        _ name: Slot, process: Int32, of question: Question = .health, _ answer: HealthWatch.Answer,
+        at now: MonotonicTime
+    ) -> [Order] {
+        guard var entry = kept[name], case .running(process, let since) = entry.phase,
+            entry.watches[question]?.isChecking == true
+        else { return [] }
+        defer { kept[name] = entry }
+        let isOver = entry.watches[question]?.finish(answer, at: now) == true
+        // Each time, since another sidecar may have taken over.
+        let isAsked =
+            entry.spec.readiness != nil
+            && (question.isReadiness || entry.readiness == nil && question == .health)
+        let news = isAsked ? [Order.tell(name, process: process, isReady: entry.isReady)] : []
+        if case .healthOf(let program) = question, isOver, let check = entry.watches[question]?.check,
+            check.restarts
+        {
+            entry.watches[question] = HealthWatch(check, at: now)
+            return news + [.end(name, process: process, program: program)]
+        }
+        guard question == .health, isOver, entry.health?.check.restarts == true,
+            entry.spec.restart != .never
+        else { return news }
+        entry.endsUnhealthy = entry.health?.health.reason
+        entry.phase = .ending(process: process, since: since, killAt: now + entry.spec.patience)
+        entry.changedAt = now
+        return [.signal(name, process: process, isLast: false)]
+    }
+
+    // MARK: Time
+
+    /// What is due. Whoever takes an order to start says `started` or `ended` before asking again.
+    package mutating func orders(at now: MonotonicTime) -> [Order] {
+        var orders: [Order] = []
+        for name in kept.keys.sorted() {
+            switch kept[name]?.phase {
+            case .idle(let due?)? where due <= now && mayStart(name): orders.append(.start(name))
+            case .ending(let process, let since, let killAt?)? where killAt <= now:
+                kept[name]?.phase = .ending(process: process, since: since, killAt: nil)
+                orders.append(.signal(name, process: process, isLast: true))
+            case .running(let process, _)?:
+                for (question, _) in kept[name]?.spec.questions ?? [] {
+                    orders += check(name, process, of: question, at: now)
+                }
+            default: continue
+            }
+        }
+        return orders
+    }
+
+    private mutating func check(
+        _ name: Slot, _ process: Int32, of question: Question, at now: MonotonicTime
+    ) -> [Order] {
+        guard let watch = kept[name]?.watches[question], watch.next <= now else { return [] }
+        if watch.isChecking {
+            let why = "no answer within \(watch.check.timeout.milliseconds) ms"
+            return [.abandonCheck(name, of: question)]
+                + checked(name, process: process, of: question, .ill(why), at: now)
+        }
+        kept[name]?.watches[question]?.begin(at: now)
+        return [.check(name, process: process, of: question)]
+    }
+
+    /// When `orders` has something again.
+    package var next: MonotonicTime? {
+        kept.values.reduce(nil) { next, entry in
+            switch entry.phase {
+            case .idle(let due): mayStart(entry.slot) ? .earlier(next, due) : next
+            case .ending(_, _, let killAt): .earlier(next, killAt)
+            case .running: .earlier(next, entry.watches.values.map(\.next).min())
+            }
+        }
+    }
+
+    private func mayStart(_ slot: Slot) -> Bool { !isClosing && !held.contains(slot) }
+}
+
+extension InstanceManager.Kept {
+    var isRunning: Bool { if case .running = phase { true } else { false } }
+
+    fileprivate func nextStart(after end: ProcessEnd, at now: MonotonicTime) -> MonotonicTime? {
+        switch spec.restart {
+        case .never: return nil
+        case .always where spec.schedule.isSet: return nil
+        case .onFailure where end.isClean: return nil
+        case .always, .onFailure: break
+        }
+        return now + WorkloadSpec.Restart.pause(after: UInt64(failures))
+    }
+
+    /// For people who look.
+    package func report(at now: MonotonicTime) -> ManagedWorkload {
+        var span = now - changedAt
+        let state: ManagedWorkload.State
+        switch phase {
+        case .running: state = .running
+        case .ending: state = .ending
+        case .idle(let due?):
+            state = .waiting
+            span = due - now
+        case .idle(nil): state = isWanted ? .ended : .stopped
+        }
+        var workload = ManagedWorkload(
+            workload: spec.workload, source: spec.source, state: state, process: phase.process ?? 0,
+            span: span, restarts: starts > 0 ? starts - 1 : 0, lastEnd: lastEnd?.text ?? "")
+        workload.health = standing
+        if case .running = phase { workload.isUnready = !isReady }
+        workload.number = slot.number
+        workload.isPlaced = placement.scope == .domain
+        return workload
+    }
+}

@@ -1,0 +1,111 @@
+// When workloads that have a schedule are started next. Pure: clocks and zones are arguments.
+
+import Primitives
+import SidecarProtocol
+
+package struct Timetable: Sendable {
+    private struct Entry: Sendable {
+        var schedule: Schedule
+        /// Up to here all times were followed, or left out.
+        var last: WallTime
+        var next: WallTime?
+    }
+
+    private var entries: [WorkloadName: Entry] = [:]
+    /// By which a clock may be put back without times coming again.
+    private static let patience = MonotonicTime.Span.seconds(3_600)
+
+    package init() {}
+
+    /// - Parameter last: up to when an earlier runner has followed them.
+    /// - Returns: whether these times are other ones than before.
+    @discardableResult
+    package mutating func take(
+        _ schedule: Schedule, of name: WorkloadName, last: WallTime? = nil, at now: WallTime,
+        _ offset: Schedule.ZoneOffset
+    ) -> Bool {
+        guard schedule.isSet else {
+            entries[name] = nil
+            return false
+        }
+        guard entries[name]?.schedule != schedule else { return false }
+        let last = last.map { $0 > now + Timetable.patience ? now : $0 } ?? now
+        entries[name] = Entry(schedule: schedule, last: last, next: schedule.next(after: last, offset))
+        return true
+    }
+
+    package func next(of name: WorkloadName) -> WallTime? { entries[name]?.next }
+
+    /// Of all of them.
+    package var next: WallTime? { entries.values.compactMap(\.next).min() }
+
+    /// Whose time has come since this was last asked.
+    package mutating func due(at now: WallTime, _ offset: Schedule.ZoneOffset) -> [WorkloadName] {
+        var due: [WorkloadName] = []
+        for (name, entry) in entries {
+            let isBack = entry.last > now + Timetable.patience
+            guard isBack || entry.next.map({ $0 <= now }) == true else { continue }
+            if !isBack, entry.schedule.isDue(since: entry.last, at: now, offset) { due.append(name) }
+            entries[name]?.last = now
+            entries[name]?.next = entry.schedule.next(after: now, offset)
+        }
+        return due.sorted()
+    }
+}
+
+// MARK: - Starting them
+
+extension InstanceManager {
+    /// How many may run beside each other.
+    private static let extrasMaximum: UInt32 = 16
+
+    /// Behind all numbers that a placer gives out.
+    func freeExtra(of name: WorkloadName) -> Slot? {
+        let first = UInt32(Limits.instancesMaximum)
+        return (first..<first + InstanceManager.extrasMaximum).map { Slot(name, $0) }.first {
+            kept[$0] == nil
+        }
+    }
+
+    /// The workload's time has come, by its schedule.
+    ///
+    /// - Returns: also whether it is left out, since the workload still runs.
+    package mutating func timeCame(
+        for name: WorkloadName, at now: MonotonicTime
+    ) -> (orders: [Order], isLeftOut: Bool) {
+        var orders: [Order] = []
+        var isLeftOut = false
+        for var entry in instances(of: name) where entry.isWanted && !entry.isExtra {
+            switch (entry.phase, entry.spec.schedule.overlap) {
+            case (.idle, _):
+                entry.failures = 0
+                entry.phase = .idle(due: now)
+            case (.running(let process, let since), .replace):
+                entry.runsAgain = true
+                entry.changedAt = now
+                entry.phase = .ending(process: process, since: since, killAt: now + entry.spec.patience)
+                orders.append(.signal(entry.slot, process: process, isLast: false))
+            case (.ending, .replace): entry.runsAgain = true
+            case (_, .allow):
+                guard let slot = freeExtra(of: name) else {
+                    isLeftOut = true
+                    continue
+                }
+                kept[slot] = Kept(
+                    slot: slot, spec: entry.spec, placement: entry.placement, isWanted: true,
+                    phase: .idle(due: now),
+                    changedAt: now)
+            case (_, .forbid): isLeftOut = true
+            }
+            kept[entry.slot] = entry
+        }
+        return (orders, isLeftOut)
+    }
+}
+
+extension InstanceManager.Kept {
+    /// It runs beside others, as a predecessor or since its time came while they ran, and goes with its end.
+    package var isExtra: Bool { UInt64(slot.number) >= Limits.instancesMaximum }
+
+    var startsAtOnce: Bool { isWanted && (!spec.schedule.isSet || runsAgain) }
+}

@@ -1,0 +1,100 @@
+// Published ports: sockets that the launcher opened, or this sidecar where a reload names new ones.
+
+import CLinuxShims
+import Glibc
+import Logging
+import NIOCore
+import Primitives
+import SidecarProtocol
+import Transport
+
+extension Driver {
+    /// The launcher hands over a socket that it opened for a line of `publish`.
+    func published(_ socket: Int32?) {
+        guard let socket else { return }
+        publishedSockets.append(socket)
+    }
+
+    func openPortProxy(_ rules: PortProxyRules) {
+        guard network != nil || isGateway else {
+            earlyPortProxyRules = rules
+            return
+        }
+        // Most workloads publish nothing: no thread and no tables for them.
+        guard door != nil || !rules.entries.isEmpty else { return }
+        do {
+            let door = try self.door ?? makeDoor(isVeth: network?.datapath == .veth)
+            self.door = door
+            let lines = rules.entries.map(\.publication)
+            let unused = isGateway ? keepPorts(of: lines) : []
+            let sockets = lines.map { isGateway ? gatewaySockets.socket(of: $0) : publishedSocket(for: $0) }
+            door.use(rules, takeDatagramSockets(lines, sockets), closing: unused)
+        } catch {
+            logger.error("published ports can't be served: \(error)")
+        }
+    }
+
+    private func makeDoor(isVeth: Bool) throws(SystemError) -> PortProxy {
+        let bound = NIOLoopBound(self, eventLoop: loop)
+        let (loop, logger) = (self.loop, self.logger)
+        let door = try PortProxy(
+            sockets: sockets, isVeth: isVeth, servesSites: core.configuration.workload == .sites,
+            standIns: standIns,
+            descriptorsMaximum: counters.descriptorsMaximum,
+            log: { logger.warning("\($0)") },
+            report: { reports, arrivals in
+                loop.execute {
+                    if !reports.isEmpty { bound.value.feed(.cameToPortProxy(reports)) }
+                    for arrival in arrivals { bound.value.arrived(arrival) }
+                }
+            })
+        if workloadProcess != nil {
+            // Ports that are published later: what is left of the time in which the program may still be starting.
+            let left = UInt64(max(0, (startTimeout - .now()).nanoseconds))
+            door.programRuns(patience: Now.current().monotonic + .init(nanoseconds: left))
+        }
+        return door
+    }
+
+    /// Why a new configuration can't be had: a port that this host doesn't give.
+    func publishingProblem(_ configuration: WorkloadConfiguration) -> String? {
+        if isGateway, !configuration.isGateway {
+            return
+                "publish: a launch without a program needs ports that all name a workload, as in 80:web:8080"
+        }
+        guard network != nil else { return nil }
+        for publication in configuration.publish where publishedSocket(for: publication) < 0 {
+            return
+                "publish \(publication.spelling): port \(publication.port) of this host can't be opened; a port below "
+                + "1024 needs a new start, and any other is taken (ss -lnp sport = :\(publication.port.port))"
+        }
+        return nil
+    }
+
+    /// -1 where the host doesn't let it be opened, which the log tells.
+    private func publishedSocket(for publication: Publication) -> Int32 {
+        if let known = publishedSockets.first(where: { publication.isServed(by: $0) }) { return known }
+        let address = publication.address?.bytes ?? []
+        let isStream: Int32 = publication.port.protocol == .tcp ? 1 : 0
+        let socket = mesh_publish(address, address.count, publication.port.port, isStream)
+        guard socket >= 0 else {
+            logger.error("\(publication.spelling) isn't published: \(SystemError("bind"))")
+            return -1
+        }
+        publishedSockets.append(socket)
+        return socket
+    }
+}
+
+extension Publication {
+    fileprivate func isServed(by socket: Int32) -> Bool {
+        var type: Int32 = 0
+        var size = socklen_t(MemoryLayout<Int32>.size)
+        getsockopt(socket, SOL_SOCKET, SO_TYPE, &type, &size)
+        guard let local = RawSocket.localEndpoint(of: socket), local.port == port.port,
+            (type == Int32(SOCK_STREAM.rawValue)) == (port.protocol == .tcp)
+        else { return false }
+        let isAny = local.address.high == 0 && local.address.low == 0
+        return address.map { $0 == local.address } ?? isAny
+    }
+}

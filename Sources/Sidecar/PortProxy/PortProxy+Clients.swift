@@ -1,0 +1,216 @@
+// Clients as they come, and their connections to the workload.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SidecarProtocol
+import Transport
+
+extension PortProxy {
+    // MARK: New clients
+
+    func accept(_ index: Int) {
+        for _ in 0..<64 {
+            guard hasRoom(index) else { return stopAccepting(index) }
+            guard let (socket, peer) = RawSocket.accept(from: listeners[index].descriptor) else {
+                if errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM {
+                    usleep(10_000)
+                }
+                return
+            }
+            guard let entry = listeners[index].entry, Int(socket) < descriptorsMaximum else {
+                RawSocket.abort(socket)
+                continue
+            }
+            // A client of a unix socket has no address.
+            let source = peer ?? Endpoint(IPAddress(v4: 0x7F00_0001), 0)
+            let expectsHeader = rules.entries[entry].publication.expectsHeader
+            let connection = make(index, socket, source, expectsHeader ? .greeting : .connecting)
+            keep(connection, as: socket)
+            if expectsHeader {
+                greeting.append((connection, connection.pointee.number))
+                _ = mesh_epoll_want(epoll, socket, PortProxy.both, 0)
+            } else {
+                decide(connection)
+            }
+        }
+    }
+
+    private func hasRoom(_ index: Int) -> Bool {
+        let all = listeners.filter { $0.isOpen && $0.isStream }.map { $0.load.count }
+        return PortShares(maximum: connectionsMaximum).hasRoom(own: listeners[index].load.count, all: all)
+    }
+
+    /// The rest stays in the kernel's queue, until some have gone.
+    private func stopAccepting(_ index: Int) {
+        listeners[index].isFull = true
+        _ = mesh_epoll_want(epoll, listeners[index].descriptor, 0, 1)
+        let now = Now.current().monotonic
+        guard now >= nextFullWarning, let entry = listeners[index].entry else { return }
+        nextFullWarning = now + .seconds(10)
+        log(
+            "\(listeners[index].load.count) clients from outside are connected to port "
+                + "\(rules.entries[entry].publication.port), more wait until some have gone")
+    }
+
+    func acceptAgain() {
+        for index in listeners.indices where listeners[index].isFull && hasRoom(index) {
+            listeners[index].isFull = false
+            _ = mesh_epoll_want(epoll, listeners[index].descriptor, UInt32(MESH_READY_IN), 0)
+        }
+    }
+
+    func make(
+        _ listener: Int, _ socket: Int32, _ source: Endpoint, _ stage: PortProxyConnection.Stage
+    ) -> UnsafeMutablePointer<PortProxyConnection> {
+        let connection = spare.popLast() ?? .allocate(capacity: 1)
+        lastNumber += 1
+        listeners[listener].load.add(1)
+        connection.initialize(
+            to: PortProxyConnection(
+                number: lastNumber, listener: listener, client: socket, source: source, stage: stage,
+                since: Now.current().monotonic))
+        connection.pointee.route =
+            ways.isSeenAsItself(source) ? listeners[listener].route : listeners[listener].standInRoute
+        return connection
+    }
+
+    private func keep(_ connection: UnsafeMutablePointer<PortProxyConnection>, as socket: Int32) {
+        byDescriptor[Int(socket)] = connection
+        highestDescriptor = max(highestDescriptor, Int(socket))
+    }
+
+    func decide(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+        connection.pointee.stage = .connecting
+        let decision = decision(of: connection)
+        guard decision.isAllowed else {
+            if refused.count < 1_024, refused.insert(connection.pointee.source.address).inserted {
+                note(.refused(decision.reason), connection, rule: decision.rule)
+            }
+            return drop(connection, isReset: true)
+        }
+        guard let line = line(of: connection), line.callee != nil else { return dial(connection) }
+        handOver(connection, by: line)
+    }
+
+    /// The event loop carries the connections that lead to a callee.
+    private func handOver(_ connection: UnsafeMutablePointer<PortProxyConnection>, by line: Publication) {
+        let socket = connection.pointee.client
+        if line.expectsHeader { _ = mesh_epoll_want(epoll, socket, 0, 1) }
+        arrivals.append(
+            PortProxyArrival(
+                socket: socket, client: connection.pointee.source, line: line,
+                header: header(of: connection), load: listeners[connection.pointee.listener].load))
+        byDescriptor[Int(socket)] = nil
+        connection.pointee.number = 0
+        spare.append(connection)
+    }
+
+    /// What the program is told of its client; empty for nothing.
+    private func header(of connection: UnsafeMutablePointer<PortProxyConnection>) -> [UInt8] {
+        guard let kind = line(of: connection)?.header, kind != .none else { return [] }
+        let server = RawSocket.localEndpoint(of: connection.pointee.client) ?? connection.pointee.source
+        return ProxyProtocol.header(kind, from: connection.pointee.source, to: server)
+    }
+
+    /// The header of a client that speaks for others.
+    func greet(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+        let count = recv(
+            connection.pointee.client, scratch.baseAddress!, ProxyProtocol.headerBytesMaximum, Int32(MSG_PEEK)
+        )
+        if count < 0, errno == EAGAIN { return }
+        switch count > 0 ? ProxyProtocol.read(Array(scratch[..<count])) : .none {
+        case .incomplete: return
+        case .header(let header):
+            _ = recv(connection.pointee.client, scratch.baseAddress!, header.byteCount, 0)
+            if let client = header.client { connection.pointee.source = client }
+            decide(connection)
+        case .none:
+            note(
+                .refused(.protocolError), connection,
+                rule: "accept-proxy: it began without the PROXY protocol")
+            drop(connection, isReset: true)
+        }
+    }
+
+    // MARK: The workload's side
+
+    func dial(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+        var route: PortProxyRoute? = connection.pointee.route
+        while let next = route {
+            connection.pointee.route = next
+            switch connect(connection, by: next) {
+            case 0, EISCONN: return joined(connection)
+            case EINPROGRESS, EALREADY:
+                _ = mesh_epoll_want(epoll, connection.pointee.workload, PortProxy.both, 0)
+                return
+            default: route = next.next
+            }
+        }
+        refusedByProgram(connection)
+    }
+
+    /// Returns 0 or an errno; the socket is there where it is 0, EISCONN, EINPROGRESS or EALREADY.
+    func connect(_ connection: UnsafeMutablePointer<PortProxyConnection>, by route: PortProxyRoute) -> Int32 {
+        guard let way = ways.way(for: connection.pointee.source, by: route, to: target(of: connection)),
+            let socket = try? sockets.take(way.kind)
+        else { return EHOSTUNREACH }
+        guard Int(socket) < descriptorsMaximum else {
+            close(socket)
+            return EMFILE
+        }
+        var code = RawSocket.bind(socket, to: way.source)
+        if code == EADDRINUSE { code = RawSocket.bind(socket, to: Endpoint(way.source.address, 0)) }
+        if code == 0 {
+            code = RawSocket.connect(socket, to: way.destination)
+            if code == EINPROGRESS { code = RawSocket.connect(socket, to: way.destination) }
+        }
+        guard [0, EISCONN, EINPROGRESS, EALREADY].contains(code) else {
+            close(socket)
+            return code
+        }
+        connection.pointee.workload = socket
+        keep(connection, as: socket)
+        return code
+    }
+
+    func line(of connection: UnsafeMutablePointer<PortProxyConnection>) -> Publication? {
+        listeners[connection.pointee.listener].entry.map { rules.entries[$0].publication }
+    }
+
+    func target(of connection: UnsafeMutablePointer<PortProxyConnection>) -> UInt16 {
+        line(of: connection)?.target ?? 0
+    }
+
+    var ways: ClientWays { ClientWays(isVeth: isVeth, own: rules.own, standIns: standIns) }
+
+    func refusedByProgram(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+        let index = connection.pointee.listener
+        if !listeners[index].hasBeenReached, Now.current().monotonic < patience {
+            connection.pointee.route = .client
+            return waiting.append((connection, connection.pointee.number))
+        }
+        (listeners[index].route, listeners[index].standInRoute) = (.client, .standIn)
+        note(.refused(.workloadRefused), connection, rule: "nothing listens at \(target(of: connection))/tcp")
+        drop(connection, isReset: true)
+    }
+
+    func joined(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
+        let index = connection.pointee.listener
+        listeners[index].hasBeenReached = true
+        if ways.isSeenAsItself(connection.pointee.source) {
+            listeners[index].route = connection.pointee.route
+        } else {
+            listeners[index].standInRoute = connection.pointee.route
+        }
+        connection.pointee.stage = .open
+        header(of: connection).withUnsafeBytes { connection.pointee.toWorkload.append($0) }
+        _ = connection.pointee.toWorkload.send(to: connection.pointee.workload)
+        note(.opened, connection)
+        // What is there already is told at once. A client that spoke for others is known already, and its bytes too.
+        _ = mesh_epoll_want(epoll, connection.pointee.workload, PortProxy.both, 0)
+        if mesh_epoll_want(epoll, connection.pointee.client, PortProxy.both, 0) != 0 {
+            _ = move(connection, isFromClient: true, isToTheEnd: true)
+        }
+    }
+}

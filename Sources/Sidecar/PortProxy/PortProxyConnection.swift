@@ -1,0 +1,118 @@
+// One client from outside, and its connection to the workload: plain memory, so that the door moves bytes without
+// counting references.
+
+import Glibc
+import Primitives
+import SidecarProtocol
+import Synchronization
+
+struct PortProxyConnection {
+    enum Stage {
+        /// It must first say for whom it speaks.
+        case greeting
+        /// The workload hasn't answered yet.
+        case connecting
+        case open
+    }
+
+    /// Tells it from an earlier connection in the same memory.
+    var number: UInt64
+    var listener: Int
+    var client: Int32
+    var workload: Int32 = -1
+    /// As it came, or as its proxy says.
+    var source: Endpoint
+    var stage: Stage
+    var route = PortProxyRoute.client
+    /// Bytes that the workload, or the client, hasn't taken yet.
+    var toWorkload = PortProxyBuffer()
+    var toClient = PortProxyBuffer()
+    var hasClientEnded = false
+    var hasWorkloadEnded = false
+    var sent: UInt64 = 0
+    var received: UInt64 = 0
+    let since: MonotonicTime
+
+    init(number: UInt64, listener: Int, client: Int32, source: Endpoint, stage: Stage, since: MonotonicTime) {
+        self.number = number
+        self.listener = listener
+        self.client = client
+        self.source = source
+        self.stage = stage
+        self.since = since
+    }
+}
+
+/// How many connections a published port has. The event loop counts down those that it was handed.
+final class PortLoad: Sendable {
+    private let connections = Atomic(0)
+
+    var count: Int { connections.load(ordering: .relaxed) }
+
+    func add(_ number: Int) { connections.add(number, ordering: .relaxed) }
+}
+
+/// A client's connection that leads to a callee, on its way to the event loop.
+struct PortProxyArrival: Sendable {
+    let socket: Int32
+    let client: Endpoint
+    let line: Publication
+    /// Of the PROXY protocol; empty for none.
+    let header: [UInt8]
+    let load: PortLoad
+}
+
+/// From which address the workload sees a client, and where it is thought to listen; in the order in which they are
+/// tried.
+enum PortProxyRoute: UInt8, CaseIterable {
+    /// From the client's own, on `veth`.
+    case client
+    /// From one that stands for it, to the workload's own.
+    case standIn
+    /// The same to 127.0.0.1, for programs that listen there alone.
+    case loopback
+    /// To ::1, for programs that know IPv6 alone.
+    case loopbackV6
+
+    var next: PortProxyRoute? { PortProxyRoute(rawValue: rawValue + 1) }
+}
+
+/// Bytes that wait for a socket: few connections ever have any.
+struct PortProxyBuffer {
+    private var bytes: UnsafeMutableRawPointer?
+    private var start = 0
+    private var end = 0
+
+    var isEmpty: Bool { start == end }
+    var count: Int { end - start }
+
+    mutating func append(_ more: UnsafeRawBufferPointer) {
+        guard !more.isEmpty else { return }
+        let grown = malloc(count + more.count)!
+        if let bytes { memcpy(grown, bytes + start, count) }
+        memcpy(grown + count, more.baseAddress!, more.count)
+        free(bytes)
+        (bytes, end, start) = (grown, count + more.count, 0)
+    }
+
+    /// Sends what there is. False: the socket has failed.
+    mutating func send(to socket: Int32) -> Bool {
+        while let bytes, start < end {
+            let sent = Glibc.send(socket, bytes + start, end - start, Int32(MSG_NOSIGNAL))
+            if sent >= 0 {
+                start += sent
+            } else if errno == EAGAIN {
+                return true
+            } else if errno != EINTR {
+                return false
+            }
+        }
+        clear()
+        return true
+    }
+
+    mutating func clear() {
+        free(bytes)
+        (bytes, start, end) = (nil, 0, 0)
+    }
+}

@@ -1,0 +1,205 @@
+// UDP from outside the mesh: each client has a socket in the workload's network, from which the program sees it.
+
+import CLinuxShims
+import Glibc
+import Primitives
+import SidecarProtocol
+import Transport
+
+/// Belongs to the door's thread.
+final class PortProxyDatagrams {
+    private struct Key: Hashable {
+        var listener: Int
+        var client: Endpoint
+    }
+
+    private final class Association {
+        let key: Key
+        let port: ServicePort
+        let rule: String
+        let since: MonotonicTime
+        /// Where answers go, and from which address of the host.
+        var ends: mesh_datagram_ends
+        var socket: Int32 = -1
+        var route = PortProxyRoute.standIn
+        var lastUse: MonotonicTime
+        var sent: UInt64 = 0
+        var received: UInt64 = 0
+
+        init(_ key: Key, _ port: ServicePort, rule: String, ends: mesh_datagram_ends, at now: MonotonicTime) {
+            self.key = key
+            self.port = port
+            self.rule = rule
+            self.ends = ends
+            since = now
+            lastUse = now
+        }
+    }
+
+    private unowned let door: PortProxy
+    private var associations: [Key: Association] = [:]
+    private var bySocket: [Int32: Association] = [:]
+    private var nextSweep = MonotonicTime(nanoseconds: 0)
+    private var refused: Set<IPAddress> = []
+
+    init(_ door: PortProxy) { self.door = door }
+
+    var isEmpty: Bool { associations.isEmpty }
+
+    var all: [PortProxyReport] {
+        associations.values.map {
+            PortProxyReport(
+                .opened, client: $0.key.client, port: $0.port, rule: $0.rule, sent: $0.sent,
+                received: $0.received,
+                milliseconds: (Now.current().monotonic - $0.since).milliseconds)
+        }
+    }
+
+    /// What clients have sent.
+    func receive(_ listener: Int) {
+        let bytes = door.scratch.baseAddress!
+        for _ in 0..<64 {
+            var ends = mesh_datagram_ends()
+            let count = mesh_receive_datagram(
+                door.listeners[listener].descriptor, bytes, PortProxy.scratchBytes, &ends)
+            guard count >= 0 else { return }
+            guard let client = Endpoint(ends), let association = association(listener, client, ends) else {
+                continue
+            }
+            association.lastUse = Now.current().monotonic
+            association.received &+= UInt64(count)
+            deliver(association, bytes, count)
+        }
+    }
+
+    private func deliver(_ association: Association, _ bytes: UnsafeRawPointer, _ count: Int) {
+        // A port where nobody listens is told by the datagram after.
+        for _ in 0..<3 where association.socket >= 0 {
+            if send(association.socket, bytes, count, Int32(MSG_NOSIGNAL)) >= 0 { return }
+            guard errno == ECONNREFUSED, tryNext(association) else { return }
+        }
+    }
+
+    /// What the program has answered.
+    func answer(_ socket: Int32) {
+        guard let association = bySocket[socket] else { return }
+        let bytes = door.scratch.baseAddress!
+        for _ in 0..<64 {
+            let count = recv(socket, bytes, PortProxy.scratchBytes, 0)
+            if count < 0 {
+                if errno == ECONNREFUSED { _ = tryNext(association) }
+                return
+            }
+            association.lastUse = Now.current().monotonic
+            association.sent &+= UInt64(count)
+            _ = mesh_answer_datagram(
+                door.listeners[association.key.listener].descriptor, bytes, count, &association.ends)
+        }
+    }
+
+    private func association(_ listener: Int, _ client: Endpoint, _ ends: mesh_datagram_ends) -> Association?
+    {
+        let key = Key(listener: listener, client: client)
+        if let known = associations[key] { return known }
+        guard let entry = door.listeners[listener].entry, associations.count < Limits.associationsMaximum
+        else {
+            return nil
+        }
+        let decision = door.rules.decision(entry, client: client.address)
+        let port = ServicePort(door.rules.entries[entry].publication.target, .udp)
+        guard decision.isAllowed else {
+            if refused.count < 1_024, refused.insert(client.address).inserted {
+                door.reports.append(
+                    PortProxyReport(
+                        .refused(decision.reason), client: client, port: port, rule: decision.rule))
+            }
+            return nil
+        }
+        let association = Association(key, port, rule: decision.rule, ends: ends, at: Now.current().monotonic)
+        if door.servesSites { association.route = door.ways.isSeenAsItself(client) ? .client : .loopback }
+        open(association)
+        guard association.socket >= 0 else { return nil }
+        associations[key] = association
+        door.reports.append(PortProxyReport(.opened, client: client, port: port, rule: decision.rule))
+        return association
+    }
+
+    /// Nobody listens where the last datagram went. False: nor anywhere else, and the next begins anew.
+    private func tryNext(_ association: Association) -> Bool {
+        guard association.sent == 0 else { return false }
+        let next = association.route.next
+        association.route = next ?? .standIn
+        open(association)
+        return next != nil
+    }
+
+    /// A new socket, by the route that is next.
+    private func open(_ association: Association) {
+        close(association)
+        guard
+            let way = door.ways.way(
+                for: association.key.client, by: association.route, to: association.port.port)
+        else { return }
+        var kind = way.kind
+        kind.use = .datagrams
+        guard let socket = try? door.sockets.take(kind) else { return }
+        if RawSocket.bind(socket, to: way.source) != 0 {
+            _ = RawSocket.bind(socket, to: Endpoint(way.source.address, 0))
+        }
+        guard RawSocket.connect(socket, to: way.destination) == 0 else {
+            Glibc.close(socket)
+            return
+        }
+        association.socket = socket
+        bySocket[socket] = association
+        _ = mesh_epoll_want(door.epoll, socket, UInt32(MESH_READY_IN), 0)
+    }
+
+    private func close(_ association: Association) {
+        guard association.socket >= 0 else { return }
+        bySocket[association.socket] = nil
+        Glibc.close(association.socket)
+        association.socket = -1
+    }
+
+    private func end(_ association: Association, _ reason: CloseReason) {
+        close(association)
+        associations[association.key] = nil
+        door.reports.append(
+            PortProxyReport(
+                .closed(reason), client: association.key.client, port: association.port,
+                rule: association.rule,
+                sent: association.sent, received: association.received,
+                milliseconds: (Now.current().monotonic - association.since).milliseconds))
+    }
+
+    func decideAnew() {
+        refused = []
+        for association in Array(associations.values) {
+            let entry = door.listeners[association.key.listener].entry
+            let decision =
+                entry.map { door.rules.decision($0, client: association.key.client.address) }
+                ?? Decision.unpublished
+            if !decision.isAllowed { end(association, decision.reason) }
+        }
+    }
+
+    func sweep(at now: MonotonicTime) {
+        guard !associations.isEmpty, now >= nextSweep else { return }
+        nextSweep = now + .seconds(5)
+        for association in Array(associations.values)
+        where now - association.lastUse >= Limits.associationIdle {
+            end(association, .idle)
+        }
+    }
+}
+
+extension Endpoint {
+    init?(_ ends: mesh_datagram_ends) {
+        let endpoint = withUnsafeBytes(of: ends.peer) {
+            Endpoint(raw: UnsafeRawBufferPointer(rebasing: $0[..<Int(min(28, ends.peer_size))]))
+        }
+        guard let endpoint else { return nil }
+        self = endpoint
+    }
+}

@@ -1,0 +1,269 @@
+// The shell around a replica: what it decides is carried out here, on the state's thread.
+
+import Glibc
+import Primitives
+import ReplicatedState
+import SidecarProtocol
+import StateFiles
+import Transport
+
+/// A replica's shell, whatever the kind of the replica.
+protocol ReplicaDriving: StateLoopOwner {
+    func start()
+}
+
+/// `@unchecked Sendable`: made and used on the state's thread, apart from the disk's outcomes, which are posted.
+final class ReplicaDriver<Replica: SharedState & ~Copyable>: ReplicaDriving, @unchecked Sendable {
+    private let loop: StateLoop
+    private let reporter: StateReporter
+    private let end: @Sendable () -> Void
+    private let pulse: StatePulse?
+    private var replica: Replica
+    private var disk: StateDisk?
+    /// For background jobs that clients wait for, and for the others.
+    private var workers: (urgent: StateWorker, other: StateWorker)?
+    /// Jobs that the disk's thread has, or whose outcomes are on their way.
+    private var jobs = 0
+    /// One that this thread does itself, once all answers of the turn are written.
+    private var ownJob: DiskJob?
+    /// How long the disk took for the last one.
+    private var lastSpan = MonotonicTime.Span.seconds(1)
+    private var effects: [StateReplica.Effect] = []
+    /// Other workloads subscribe.
+    private var isWatched = false
+    private var isReady = false
+    /// What the workload's config grants its state, in bytes.
+    let memory: Int
+
+    init(_ settings: StateSettings, _ replica: consuming Replica, in around: StateSurroundings) {
+        (loop, reporter, pulse, end) = (around.loop, around.reporter, around.pulse, around.end)
+        memory = Int(clamping: settings.configuration.memory)
+        self.replica = replica
+        self.replica.use(
+            ScriptClient(starter: reporter) { [reporter] in
+                reporter.add(.log(ScriptClient.level($0), "script: \($1)"))
+            })
+        if let pulse { self.replica.leavePulses { pulse.leave($0) } }
+        do {
+            disk = try StateDisk(folder: around.folder) { [weak loop] outcome, span in
+                loop?.post(isUrgent: false) { [weak self] in
+                    self?.jobs -= 1
+                    self?.handle(outcome, after: span)
+                }
+            }
+            let deliver: @Sendable (BackgroundJob) -> Void = { [weak loop] job in loop?.post { job.finish() }
+            }
+            workers = (
+                try StateWorker(named: "mesh-state-work", deliver: deliver),
+                try StateWorker(named: "mesh-state-tidy", deliver: deliver)
+            )
+        } catch {
+            fail("\(error)")
+        }
+    }
+
+    /// Others hear meanwhile that this replica lives, however long a command takes.
+    private func work(_ body: (Now) -> Void) {
+        let now = Now.current()
+        pulse?.begins(at: now.monotonic)
+        body(now)
+    }
+
+    func start() {
+        replica.open(at: Now.current(), effects: &effects)
+        carryOut()
+        // Those that came with the settings.
+        loop.post { self.takeRequests() }
+    }
+
+    private func handle(_ outcome: DiskOutcome, after span: MonotonicTime.Span) {
+        lastSpan = span
+        work { replica.handle(outcome, at: $0, effects: &effects) }
+        carryOut()
+    }
+
+    /// To wake the disk's thread and be woken takes as long as a quick disk's sync, which nobody here has anything else to
+    /// do than wait for.
+    private func perform(_ job: DiskJob) {
+        if jobs == 0, ownJob == nil, job.isCommit, lastSpan < replica.syncTimeout {
+            ownJob = job
+            return
+        }
+        giveAway()
+        jobs += 1
+        disk?.perform(job)
+    }
+
+    private func giveAway() {
+        guard let job = ownJob else { return }
+        ownJob = nil
+        jobs += 1
+        disk?.perform(job)
+    }
+
+    func finishTurn() -> Bool {
+        guard let job = ownJob, let disk else { return false }
+        ownJob = nil
+        pulse?.awaitsDisk(at: Now.current().monotonic)
+        let (outcome, span) = disk.performHere(job)
+        handle(outcome, after: span)
+        return true
+    }
+
+    // MARK: Clients
+
+    func accepted(from address: String, to local: String) -> ClientID? {
+        replica.accepted(from: address, to: local, at: Now.current())
+    }
+
+    func received(_ bytes: UnsafeRawBufferPointer, from client: ClientID) {
+        replica.received(bytes, from: client, at: Now.current())
+    }
+
+    func givenUp(_ client: ClientID, because reason: String) {
+        reporter.add(.log(.warning, "state: client \(client.number) is disconnected: \(reason)"))
+    }
+    func closed(_ client: ClientID) { replica.closed(client, at: Now.current()) }
+    func paused(_ client: ClientID, _ isPaused: Bool) { replica.paused(client, isPaused) }
+    func wantsInput(from client: ClientID) -> Bool { isReady && replica.wantsInput(from: client) }
+
+    func turnEnded() {
+        work { replica.endTurn(at: $0, effects: &effects) }
+        carryOut()
+        reporter.flush()
+        replica.takeOutput { client, bytes, closes in
+            if !bytes.isEmpty { loop.write(bytes, to: client) }
+            if closes { loop.end(client) }
+        }
+        for job in replica.takeJobs() { (job.isUrgent ? workers?.urgent : workers?.other)?.perform(job) }
+        pulse?.ends()
+    }
+
+    var readsLater: Bool { replica.answersAwaitDisk }
+    var wantsOutcomes: Bool { replica.wantsOutcomes }
+    func nextDeadline() -> MonotonicTime? { replica.nextDeadline(at: Now.current()) }
+
+    // MARK: The sidecar
+
+    func readSidecar() {
+        // A long command leaves much behind it, which is heard before any replica is given up.
+        for _ in 0..<64 {
+            let input = reporter.channel.fill()
+            guard input != .end else { return end() }
+            takeRequests()
+            guard input == .more else { return }
+        }
+    }
+
+    private func takeRequests() {
+        do throws(StateChannel.Malformed) {
+            while let frame = try reporter.channel.next() {
+                take(try StateRequest(frame))
+                carryOut()
+            }
+        } catch { fail("a message of its sidecar can't be read") }
+    }
+
+    private func take(_ request: StateRequest) {
+        switch request {
+        case .begin: break
+        case .listen: if let socket = reporter.channel.takeDescriptor() { loop.listen(socket) }
+        case .adopt(let address):
+            if let socket = reporter.channel.takeDescriptor() { loop.adopt(socket, from: address) }
+        case .replicaUp(let peer): replica.replicaUp(peer, at: Now.current(), effects: &effects)
+        case .replicaDown(let peer): replica.replicaDown(peer, at: Now.current(), effects: &effects)
+        case .received(let message, let peer):
+            work { replica.received(message, from: peer, at: $0, effects: &effects) }
+        case .hear(let channel, let text): replica.hear(ByteString(text), on: ByteString(channel))
+        case .watch(let isWatched): self.isWatched = isWatched
+        case .role: reporter.add(.role(replica.role))
+        case .leave: replica.leave(at: Now.current(), effects: &effects)
+        case .close: if isReady { replica.close(at: Now.current(), effects: &effects) } else { end() }
+        }
+    }
+
+    private func fail(_ why: String) {
+        reporter.send(.failed(why))
+        end()
+    }
+
+    private func carryOut() {
+        // An effect's outcome comes later, by the loop.
+        let batch = effects
+        effects.removeAll(keepingCapacity: true)
+        for effect in batch {
+            switch effect {
+            case .perform(let job): perform(job)
+            case .send(let message, let peer): reporter.add(.send(message, to: peer))
+            case .published(let text, let channel):
+                if isWatched { reporter.add(.published(channel: channel.bytes, text: text.bytes)) }
+            case .ready:
+                isReady = true
+                reporter.add(.opened)
+                loop.resumeReading()
+                reporter.add(.log(.info, "state ready: \(replica.summary)"))
+            case .leads(let leads): reporter.add(.leads(leads))
+            case .failed(let why): fail(why)
+            case .log(let level, let text): reporter.add(.log(level, "state: \(text)"))
+            case .told(let text): reporter.add(.told(text))
+            case .troubled(let trouble): reporter.add(.troubled(trouble))
+            // Behind the answers of this turn.
+            case .closed: loop.post(end)
+            }
+        }
+    }
+}
+
+extension StateSettings {
+    /// On the state's thread.
+    func keeper(_ around: StateSurroundings) -> any ReplicaDriving {
+        var random = SystemRandomNumberGenerator()
+        let now = Now.current()
+        if isStrong {
+            return ReplicaDriver(self, StrongReplica(strong(seed: random.next()), at: now), in: around)
+        }
+        var replica = StateReplica(eventual(seed: random.next()), at: now)
+        // Its past changes may hold orders in plain text that are sealed by now, and a newcomer would be sent them.
+        if workload == WorkloadName.domainStore.description { replica.store.absentLogBytesMaximum = 0 }
+        return ReplicaDriver(self, replica, in: around)
+    }
+
+    private func strong(seed: UInt64) -> StrongReplica.Settings {
+        var server = StateConfiguration()
+        server.system = .machine
+        server.memoryMaximum = Int(clamping: configuration.memory)
+        server.largeElements = Limits.largeElements
+        var settings = StrongReplica.Settings(
+            name: replica, files: group, founds: founds, server: server,
+            voters: Int(configuration.replicas), seed: seed)
+        settings.isGuest = isGuest
+        settings.core.isWitness = isWitness
+        settings.otherFiles = otherGroup
+        (settings.workload, settings.folder) = (workload, path)
+        return settings
+    }
+
+    private func eventual(seed: UInt64) -> StateReplica.Settings {
+        var server = StateConfiguration()
+        server.system = .machine
+        server.consistency = .eventual
+        server.conditional =
+            switch configuration.conditional {
+            case .allow: .allow
+            case .warn: .warn
+            case .deny: .deny
+            }
+        server.memoryMaximum = Int(clamping: configuration.memory)
+        server.largeElements = Limits.largeElements
+        let fsync: StateLogConfiguration.FsyncPolicy =
+            switch configuration.fsync {
+            case .always: .always
+            case .interval: .interval(.milliseconds(100))
+            case .none: .none
+            }
+        var settings = StateReplica.Settings(
+            name: replica, group: group, fsync: fsync, server: server, seed: seed)
+        settings.otherFiles = otherGroup
+        return settings
+    }
+}

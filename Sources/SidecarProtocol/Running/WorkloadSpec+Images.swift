@@ -1,0 +1,40 @@
+// The digests of a spec's images, as they were when its file was applied.
+
+extension WorkloadSpec {
+    private static let appliedName = "MESH_IMAGE_APPLIED"
+
+    /// Its images, as they were when this was applied: another one is a change. Older runners pass it on as a variable, of
+    /// which programs of images hear nothing.
+    package var images: ImageDigests {
+        get {
+            for name in [WorkloadSpec.appliedName, MeshPaths.orderedImageName] {
+                if let found = environment.first(where: { $0.hasPrefix(name + "=") }) {
+                    return ImageDigests(parsing: String(found.dropFirst(name.count + 1)))
+                }
+            }
+            return ImageDigests()
+        }
+        set {
+            environment = ownEnvironment
+            if !newValue.isEmpty { environment.append("\(WorkloadSpec.appliedName)=\(newValue.text)") }
+        }
+    }
+
+    /// Without it.
+    package var ownEnvironment: [String] {
+        environment.filter {
+            !$0.hasPrefix(WorkloadSpec.appliedName + "=") && !$0.hasPrefix(MeshPaths.orderedImageName + "=")
+        }
+    }
+
+    /// Pins them: each host then runs these images, and no other ones of their names.
+    package mutating func orderImages() {
+        let images = images
+        if !images.isEmpty { environment = ownEnvironment + ["\(MeshPaths.orderedImageName)=\(images.text)"] }
+    }
+
+    /// Of its config's images; empty in specs that have the text alone.
+    package var imageNames: [ImageName] {
+        (typed?.images ?? []).compactMap { try? ImageName(parsing: $0.name) }
+    }
+}

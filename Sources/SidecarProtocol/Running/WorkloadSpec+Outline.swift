@@ -1,0 +1,55 @@
+// The part of a spec that every host of a domain may know, and the salt that keeps its version from telling the rest.
+
+import Primitives
+
+extension PlacementOrder {
+    /// The same order for hosts that may not read it.
+    package var outline: PlacementOrder {
+        guard case .run(let spec, let isStopped, let turn) = subject else { return self }
+        var outline = self
+        outline.subject = .run(spec.outline(version: version), isStopped: isStopped, turn: turn)
+        return outline
+    }
+}
+
+extension WorkloadSpec {
+    private static let outlineText = Array("sealed".utf8)
+    private static let saltPrefix = Array("# salt ".utf8)
+
+    /// Nothing can be started by an outline.
+    package var isOutline: Bool { configuration == WorkloadSpec.outlineText }
+
+    /// Only the fields that are named here: a new one is sealed unless it is added.
+    func outline(version: UInt64) -> WorkloadSpec {
+        var open = WorkloadSpec(
+            workload: workload, configuration: WorkloadSpec.outlineText, source: source, folder: "/")
+        (open.needs, open.volumes, open.published, open.networks) = (needs, volumes, published, networks)
+        (open.schedule, open.restart, open.hasPrivateAddresses) = (schedule, restart, hasPrivateAddresses)
+        open.statedLaunchVersion = version
+        (open.place.count, open.place.range, open.place.budget) = (place.count, place.range, place.budget)
+        (open.place.reserve, open.place.conditions) = (place.reserve, place.conditions)
+        (open.place.endsFirst, open.place.isExclusive) = (place.endsFirst, place.isExclusive)
+        (open.place.home, open.place.update, open.place.data) = (place.home, place.update, place.data)
+        open.place.data.backup = nil
+        // The host that keeps the backups needn't be one that may run the workload.
+        if let backup = place.data.backup, backup.host != nil {
+            var kept = BackupSettings()
+            (kept.repository, kept.keyID) = (backup.repository, backup.password.isEmpty ? backup.keyID : "")
+            open.place.data.backup = kept
+        }
+        return open
+    }
+
+    /// The config's last line, where that is a salt. Every host sees the version, a hash, and could test guesses of a password
+    /// against it. The salt stands in the config's text since earlier releases hash that, too.
+    package var saltLine: [UInt8] {
+        let start = configuration.dropLast().lastIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? 0
+        return configuration[start...].starts(with: WorkloadSpec.saltPrefix)
+            ? Array(configuration[start...]) : []
+    }
+
+    /// - Parameter salt: 16 random bytes or more.
+    package mutating func addSalt(_ salt: [UInt8]) {
+        configuration += WorkloadSpec.saltPrefix + Array("\(salt.hex)\n".utf8)
+    }
+}

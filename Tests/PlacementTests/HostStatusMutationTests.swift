@@ -1,0 +1,22 @@
+import Placement
+import Primitives
+import SeededInput
+import SidecarProtocol
+import Testing
+
+@Suite struct HostStatusMutationTests {
+    /// Whatever is read is written as what reads the same.
+    private static let property: Mutations.Property = (
+        "host-sheet",
+        { bytes in
+            guard let hostStatus = try? HostStatus(canonical: bytes) else { return }
+            precondition((try? HostStatus(canonical: hostStatus.encoded())) == hostStatus)
+        }
+    )
+
+    @Test("no damage to a host's sheet ends those who read it")
+    func mutations() throws {
+        try Mutations.check(
+            "host-sheet", of: [Self.property], from: [try HostStatusTests.hostStatus().encoded()])
+    }
+}

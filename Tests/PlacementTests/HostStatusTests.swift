@@ -1,0 +1,61 @@
+// A host's host status comes from other hosts, of other versions too.
+
+import Placement
+import Primitives
+import SeededInput
+import SidecarProtocol
+import Testing
+
+@Suite("Host sheets")
+struct HostStatusTests {
+    static func hostStatus() throws -> HostStatus {
+        let web = try WorkloadName(namespace: "shop", name: "web")
+        var hostStatus = HostStatus(host: "a", begun: 7)
+        hostStatus.number = 3
+        hostStatus.duty = .cordoned
+        hostStatus.capacity.memory = 1 << 30
+        hostStatus.capacity.processors = 2_000
+        hostStatus.labels = ["disk": "ssd"]
+        hostStatus.volumes = ["shop/data"]
+        hostStatus.claims[Slot(web, 2)] = HostStatus.Assignment(epoch: 4, version: .max, standing: .ready)
+        hostStatus.counts[web] = HostStatus.Count(number: 3, reason: "they use 80% of 70%")
+        hostStatus.details.volumeTimes = ["shop/data": 5]
+        hostStatus.details.operates = ["shop/*"]
+        hostStatus.details.own = [web]
+        hostStatus.details.leases[web] = LeaseStatus(LeaseRecord(LeaseOrigin(host: "a", time: 4)))
+        hostStatus.details.leases[web]?.lapsed = LeaseTerm(epoch: 2, holder: "b")
+        hostStatus.refusals[web] = HostStatus.Refusal(version: 1, reason: "no room", kind: .failing)
+        hostStatus.claims[Slot(web, 2)]?.isOnTrial = true
+        hostStatus.setbacks = [
+            Setback(web, version: 9, .ended("exit code 3")), Setback(web, version: 8, .overridden(by: "b")),
+            Setback(web, version: 7, .notUpdated("no registry")),
+        ]
+        hostStatus.details.pressure = HostPressure(.memory, isAcute: true)
+        let line = Publication(port: ServicePort(80, .tcp), target: 8080, callee: web)
+        hostStatus.details.ports = [GatewayPort(line, result: 98), GatewayPort(line, result: nil)]
+        return hostStatus
+    }
+
+    @Test("is read as it was written")
+    func round() throws {
+        let hostStatus = try Self.hostStatus()
+        #expect(try HostStatus(canonical: hostStatus.encoded()) == hostStatus)
+    }
+
+    @Test("one of a later version is read, and what isn't known there takes no work")
+    func later() throws {
+        var fields = try CBORFields(try CBOR(canonical: try Self.hostStatus().encoded()), of: "sheet")
+        fields[66] = .text("new")
+        fields[5] = .text("sleepy")
+        let read = try HostStatus(canonical: fields.item.encoded())
+        #expect(read.duty == .cordoned && read.claims.count == 1)
+    }
+
+    @Test("one that has come in part is refused")
+    func damaged() throws {
+        let bytes = try Self.hostStatus().encoded()
+        for length in 0..<bytes.count {
+            #expect(throws: (any Error).self) { try HostStatus(canonical: Array(bytes[..<length])) }
+        }
+    }
+}

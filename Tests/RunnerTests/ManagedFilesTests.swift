@@ -1,0 +1,143 @@
+import Foundation
+import Primitives
+import SidecarProtocol
+import Testing
+
+@testable import Runner
+
+@Suite struct ManagedFilesTests {
+    let files: ManagedFiles
+
+    init() {
+        let folder = FileManager.default.temporaryDirectory.appending(path: "runner.\(UUID().uuidString)")
+            .path(percentEncoded: false)
+        files = ManagedFiles(
+            paths: MeshPaths(runtime: folder, state: folder, config: folder, cache: folder))
+    }
+
+    private func finish() { try? FileManager.default.removeItem(atPath: files.paths.state) }
+
+    @Test("a wish comes back from the disk as it was saved, and an unreadable one harms no other")
+    func saves() throws {
+        defer { finish() }
+        var spec = InstanceManagerTests.spec(.onFailure)
+        spec.environment = ["A=1", "B="]
+        spec.surroundings = ["PATH=/bin"]
+        spec.patience = .seconds(7)
+        let step = Preparation.Step(words: ["a", "b"], mayFail: true, isPrivileged: false)
+        spec.preparation.steps = [step]
+        spec.preparation.laterSteps = [step, step]
+        spec.preparation.limits = [.init(resource: 7, soft: 1, hard: .max)]
+        spec.preparation.folders = [.init(path: "/run/a", mode: 0o700)]
+        spec.preparation.umask = 0o27
+        spec.preparation.nice = -5
+        try files.save(spec, isWanted: false, by: InstanceManagerTests.placement)
+        let other = files.paths.keptFolder + "/default/broken"
+        try FileManager.default.createDirectory(atPath: other, withIntermediateDirectories: true)
+        try Data([1, 2]).write(to: URL(filePath: other + "/wish"))
+        var complaints: [String] = []
+        let loaded = files.load { complaints.append($0) }
+        #expect(loaded.count == 1 && loaded[0].spec == spec && !loaded[0].isWanted && loaded[0].number == 0)
+        #expect(loaded[0].placement == InstanceManagerTests.placement)
+        let placement = InstanceManager.Placement(.domain, epoch: 3, version: .max)
+        try files.at(4).save(spec, isWanted: true, by: placement)
+        let second = try #require(files.load { _ in }.first { $0.number == 4 })
+        #expect(second.placement == placement && second.isWanted)
+        files.at(4).remove(spec.workload)
+        #expect(complaints.count == 1 && complaints[0].contains("default/broken"))
+        #expect(OwnFile.read(files.configuration(spec.workload), atMost: 10) == [1])
+        files.remove(spec.workload)
+        #expect(files.load { _ in }.isEmpty)
+    }
+
+    @Test("that something is stopped is written where it stands, which a full disk has room for")
+    func stopsInPlace() throws {
+        defer { finish() }
+        let spec = InstanceManagerTests.spec()
+        try files.save(spec, isWanted: true, by: InstanceManagerTests.placement)
+        let path = files.folder(spec.workload) + "/wish"
+        func inode() -> ino_t {
+            var status = stat()
+            return stat(path, &status) == 0 ? status.st_ino : 0
+        }
+        let before = inode()
+        try files.save(spec, isWanted: false, by: InstanceManagerTests.placement)
+        #expect(inode() == before && before != 0)
+        #expect(files.load { _ in }.first?.isWanted == false)
+        try files.save(spec, isWanted: true, by: InstanceManagerTests.placement)
+        #expect(files.load { _ in }.first?.isWanted == true)
+    }
+
+    @Test("a volume was last in use when its program began or ended, or when its folder was filled since")
+    func volumeUses() throws {
+        defer { finish() }
+        let name = "shop/data"
+        try OwnFile.makeFolder(files.paths.state)
+        var uses = VolumeUses(paths: files.paths)
+        uses.note([name], at: WallTime(seconds: 7))
+        #expect(VolumeUses(paths: files.paths).times(of: [name, "shop/other"], inUse: []) == [name: 7])
+        try OwnFile.makeFolder(files.paths.volumeFolder("data", of: "shop"))
+        #expect(uses.times(of: [name], inUse: [name]) == [name: 7])
+        #expect(try #require(uses.times(of: [name], inUse: [])[name]) > 7)
+    }
+
+    @Test("an end that no start follows is known until the next start")
+    func ends() throws {
+        defer { finish() }
+        let name = InstanceManagerTests.name
+        try files.save(InstanceManagerTests.spec(), isWanted: true, by: InstanceManagerTests.placement)
+        #expect(files.end(of: name) == nil)
+        files.note(3 << 8, of: name)
+        #expect(files.end(of: name) == .exited(code: 3, said: ""))
+        files.note(nil, of: name)
+        #expect(files.end(of: name) == nil)
+        try OwnFile.replace(files.folder(name) + "/end", Array("0 of-another-boot".utf8))
+        #expect(files.end(of: name) == nil)
+    }
+
+    @Test("a launch is known by its record as long as it runs, and no other process by it")
+    func records() throws {
+        defer { finish() }
+        try OwnFile.makeFolder(files.paths.state)
+        let path = files.paths.state + "/launch"
+        let record = try #require(LaunchRecord(of: getpid()))
+        #expect(record.write(to: path))
+        #expect(LaunchRecord.running(by: path) == record)
+        let text = try String(contentsOfFile: path, encoding: .utf8)
+        try text.replacingOccurrences(of: "\(getpid()) ", with: "1 ").write(
+            toFile: path, atomically: true, encoding: .utf8)
+        #expect(LaunchRecord.running(by: path) == nil)
+    }
+
+    @Test("messages are read as they were written")
+    func messages() throws {
+        let requests: [RunnerRequest] = [
+            .list, .keep([1, 2], restarts: true), .own(.place([5])), .own(.hosts),
+            .forget(InstanceManagerTests.name), .takePart, .place([3]), .order(InstanceManagerTests.name),
+            .formerOrder(InstanceManagerTests.name), .hosts, .relay,
+            .restart(Slot(InstanceManagerTests.name, 1)),
+            .told(key: "beat", value: [4]), .placed,
+        ]
+        for request in requests { #expect(try RunnerRequest(canonical: request.encoded()) == request) }
+        var kept = ManagedWorkload(
+            workload: InstanceManagerTests.name, source: "/a", state: .waiting, process: 7, span: .seconds(3),
+            restarts: 2,
+            lastEnd: "exit code 1")
+        kept.health = ManagedWorkload.Health(state: .unhealthy, reason: "refused")
+        (kept.number, kept.isPlaced) = (2, true)
+        var work = PlacedList.Work(InstanceManagerTests.name)
+        (work.source, work.place.home, work.volumes, work.version) = ("/a", "b", ["default/data"], 7)
+        work.needs = [Need(workload: InstanceManagerTests.name, condition: .healthy)]
+        var list = PlacedList()
+        (list.works, list.isHeard, list.formerHosts, list.host) = ([work], true, [[1]], "a")
+        for answer in [
+            RunnerAnswer.placed(list), .placed(PlacedList()),
+            RunnerAnswer.list([kept]), .done, .refused("no; not so", fix: "try again"), .order(nil),
+            .order([1]),
+            .hosts([PlacedHost(hostStatus: [1], isAlive: true)]),
+            .tell(key: "beat", value: [5]),
+        ] {
+            #expect(try RunnerAnswer(canonical: answer.encoded()) == answer)
+        }
+    }
+}

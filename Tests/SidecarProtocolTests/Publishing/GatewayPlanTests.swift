@@ -1,0 +1,62 @@
+import Primitives
+import SidecarProtocol
+import Testing
+
+@Suite struct GatewayPlanTests {
+    private func makeSpec(_ name: String, _ lines: String...) throws -> WorkloadSpec {
+        var spec = WorkloadSpec(
+            workload: try WorkloadName(namespace: "shop", name: name), configuration: [], source: "",
+            folder: "/")
+        spec.published = try lines.map { try Publication(parsing: $0) }
+        return spec
+    }
+
+    private func lines(_ specs: [WorkloadSpec], after current: WorkloadConfiguration? = nil) -> [String] {
+        GatewayPlan.configuration(for: specs, after: current)?.publish.map(\.spelling) ?? []
+    }
+
+    @Test("one config has the ports of all specs, whatever their order, and there is none without ports")
+    func all() throws {
+        let (web, dns) = (try makeSpec("web", "443:8443,proxy=v2", "80:8443"), try makeSpec("dns", "53/udp"))
+        let gateway = try #require(GatewayPlan.configuration(for: [web, dns], after: nil))
+        #expect(lines([web, dns]) == ["53:shop/dns:53/udp", "80:shop/web:8443", "443:shop/web:8443"])
+        #expect(gateway.isGateway && gateway.contradictions().isEmpty && gateway.publish[2].header == .v2)
+        #expect(GatewayPlan.configuration(for: [dns, web], after: gateway) == gateway)
+        #expect(GatewayPlan.configuration(for: [try makeSpec("quiet")], after: gateway) == nil)
+    }
+
+    @Test("a port stays with the workload that has it, and passes on when that gives it up")
+    func collision() throws {
+        let (old, new) = (try makeSpec("old", "80"), try makeSpec("new", "127.0.0.1:80:80", "81"))
+        let current = GatewayPlan.configuration(for: [old], after: nil)
+        #expect(lines([new, old], after: current) == ["80:shop/old:80", "81:shop/new:81"])
+        #expect(lines([new], after: current) == ["127.0.0.1:80:shop/new:80", "81:shop/new:81"])
+    }
+
+    @Test("a gateway has as many ports as a list may have", arguments: [0, 1])
+    func limit(more: Int) throws {
+        let specs = try (1...Limits.configurationListMaximum + more).map { try makeSpec("w\($0)", "\($0)") }
+        let gateway = try #require(GatewayPlan.configuration(for: specs, after: nil))
+        #expect(gateway.publish.count == Limits.configurationListMaximum && gateway.contradictions().isEmpty)
+    }
+
+    @Test("the ports travel with a spec, and are no part of its version")
+    func version() throws {
+        let spec = try makeSpec("web", "443:8443,from=192.0.2.0/24")
+        #expect(try WorkloadSpec(canonical: spec.encoded()) == spec)
+        #expect(try spec.version(turn: 0) == makeSpec("web").version(turn: 0))
+    }
+
+    @Test("a published port opens nothing to the workload's other callers")
+    func accepts() throws {
+        var web = WorkloadConfiguration(workload: try WorkloadName(namespace: "shop", name: "web"))
+        web.serves = [ServicePort(8080, .tcp)]
+        web.accepts = [.init(from: try WorkloadName(namespace: "shop", name: "client").pattern, ports: [])]
+        let published = [try Publication(parsing: "127.0.0.1:9000:9000")]
+        web.accept(.gateway, for: published)
+        #expect(web.accepts.map(\.ports) == [[8080], [9000]] && web.contradictions().isEmpty)
+        let once = web
+        web.accept(.gateway, for: published)
+        #expect(web == once)
+    }
+}

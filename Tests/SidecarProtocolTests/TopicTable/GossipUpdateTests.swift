@@ -1,0 +1,133 @@
+import Overlay
+import Primitives
+import Testing
+
+@testable import SidecarProtocol
+
+@Suite("News in a domain of many hosts")
+struct GossipUpdateTests {
+    private typealias Neighbour = TopicTable.Neighbour
+    private let fixture: TrustFixture
+    private let now = Now(monotonic: MonotonicTime(nanoseconds: 1 << 40), wall: TrustFixture.now)
+    private let sums = NodeMessage.news(.sums([UInt64](repeating: 0, count: Limits.inventoryParts)))
+
+    init() throws { fixture = try TrustFixture() }
+
+    /// One that knows so many hosts besides its own.
+    private func table(hosts count: Int) throws -> TopicTable {
+        var table = TopicTable(ownUserID: 1000)
+        _ = feed(&table, .trust(fixture.bundle, fixture.discoveryKey))
+        let own = try fixture.host("own", 100, HostTopics())
+        _ = feed(&table, .announceHost(own.bytes, own.chain))
+        let first = Neighbour(number: 1)
+        _ = feed(&table, .neighbourCame(first, host: "h0"))
+        for number in 0..<count {
+            let host = try fixture.host("h\(number)", UInt8(number + 1), HostTopics())
+            for message in host.messages { _ = feed(&table, .neighbourSaid(first, message)) }
+        }
+        return table
+    }
+
+    private func feed(
+        _ table: inout TopicTable, _ input: TopicTable.Input, after span: MonotonicTime.Span = .seconds(0)
+    ) -> [TopicTable.Effect] {
+        var effects: [TopicTable.Effect] = []
+        table.handle(
+            input, at: Now(monotonic: now.monotonic + span, wall: now.wall + span), effects: &effects)
+        return effects
+    }
+
+    private func announcements(_ effects: [TopicTable.Effect], to neighbour: Neighbour) -> Int {
+        effects.count { if case .tell(neighbour, .announcement) = $0 { true } else { false } }
+    }
+
+    @Test("up to 20 hosts whoever comes is told everything at once")
+    func small() throws {
+        var table = try table(hosts: Limits.hostsAllConnected - 1)
+        let two = Neighbour(number: 2)
+        let told = feed(&table, .neighbourCame(two, host: "h1"))
+        #expect(announcements(told, to: two) == Limits.hostsAllConnected)
+        #expect(announcements(feed(&table, .neighbourSaid(two, sums)), to: two) == 0)
+    }
+
+    @Test("beyond, one that knows ids is told what it lacks, and others, by their first word or silence, all")
+    func large() throws {
+        var table = try table(hosts: Limits.hostsAllConnected)
+        let all = Limits.hostsAllConnected + 1
+        let (new, old, silent, same) = (
+            Neighbour(number: 2), Neighbour(number: 3), Neighbour(number: 4), Neighbour(number: 5)
+        )
+        for (neighbour, host) in [(new, "h1"), (old, "h2"), (silent, "h3"), (same, "h4")] {
+            let told = feed(&table, .neighbourCame(neighbour, host: host))
+            #expect(announcements(told, to: neighbour) == 1, "its own host")
+        }
+        // It has begun anew.
+        #expect(announcements(feed(&table, .neighbourSaid(new, sums)), to: new) == all)
+        #expect(announcements(feed(&table, .neighbourSaid(new, sums)), to: new) == 0, "once")
+        #expect(announcements(feed(&table, .neighbourSaid(old, .probe(port: 1))), to: old) == all)
+        // It was connected a moment ago.
+        let held = feed(&table, .neighbourCame(Neighbour(number: 6), host: "h5")).compactMap { effect in
+            if case .tell(_, .news(.sums(let sums))) = effect { sums } else { nil }
+        }
+        #expect(feed(&table, .neighbourSaid(same, .news(.sums(try #require(held.first))))).isEmpty)
+        let late = feed(&table, .deadline, after: Limits.hostSilenceSpan)
+        #expect(announcements(late, to: silent) == all && announcements(late, to: same) == 0)
+    }
+
+    @Test("what is new goes to a few at once, and its id to the others; who asks for it gets it")
+    func lazily() throws {
+        var table = try table(hosts: Limits.hostsAllConnected)
+        let neighbours = (2..<12).map { Neighbour(number: UInt64($0)) }
+        for neighbour in neighbours {
+            _ = feed(&table, .neighbourCame(neighbour, host: "h\(neighbour.number)"))
+            _ = feed(&table, .neighbourSaid(neighbour, sums))
+        }
+        let host = try fixture.host("h1", 2, sequence: 2, HostTopics())
+        let told = feed(&table, .neighbourSaid(Neighbour(number: 1), .announcement(host.bytes)))
+        let pushed = neighbours.filter { announcements(told, to: $0) == 1 }
+        #expect(pushed.count == Limits.gossipPushesMaximum)
+        let id = UpdateIndex.id(of: host.bytes)
+        // It only says again what is known, and so the others have time.
+        #expect(feed(&table, .deadline, after: Limits.gossipDigestSpan).isEmpty)
+        let digests = feed(&table, .deadline, after: Limits.gossipRenewalDigestSpan)
+        let named = neighbours.filter { digests.contains(.tell($0, .news(.have([id])))) }
+        try #require(Set(named + pushed) == Set(neighbours) && named.count + pushed.count == neighbours.count)
+        let answer = feed(&table, .neighbourSaid(named[0], .news(.want([id]))))
+        #expect(answer.last == .tell(named[0], .announcement(host.bytes)))
+        #expect(
+            feed(&table, .neighbourSaid(named[0], .news(.want([7])))) == [.tell(named[0], .news(.lack([7])))])
+    }
+
+    @Test("one that asks for everything all the time, or names what nobody has, is replaced; the others stay")
+    func faults() throws {
+        for isAsking in [true, false] {
+            var table = try table(hosts: Limits.hostsAllConnected)
+            let (bad, good) = (Neighbour(number: 2), Neighbour(number: 3))
+            for (neighbour, host) in [(bad, "h1"), (good, "h2")] {
+                _ = feed(&table, .neighbourCame(neighbour, host: host))
+                _ = feed(&table, .neighbourSaid(neighbour, sums))
+            }
+            var replaced: Set<Neighbour> = []
+            var sent = 0
+            for round in 0..<120 {
+                let ids = (0..<200).map { UInt64(round * 200 + $0 + 1) }
+                let span = MonotonicTime.Span.milliseconds(UInt64(round) * 50)
+                let word = NodeMessage.news(isAsking ? .want(ids) : .have(ids))
+                var effects = feed(&table, .neighbourSaid(bad, word), after: span)
+                effects += feed(&table, .deadline, after: span)
+                for case .tell(bad, .news(.want(let ids))) in effects {
+                    effects += feed(&table, .neighbourSaid(bad, .news(.lack(ids))), after: span)
+                }
+                for effect in effects {
+                    switch effect {
+                    case .replace(let neighbour, _): replaced.insert(neighbour)
+                    case .tell(bad, let message): sent += message.encoded().count
+                    default: break
+                    }
+                }
+            }
+            #expect(replaced == [bad], "\(isAsking)")
+            #expect(sent < 1 << 20)
+        }
+    }
+}

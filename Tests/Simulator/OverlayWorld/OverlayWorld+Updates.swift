@@ -1,0 +1,150 @@
+// What the nodes of an OverlayWorld tell each other, honest ones and others.
+
+import Overlay
+import Primitives
+
+extension OverlayWorld {
+    /// A node has something new to say of a subject.
+    ///
+    /// - Returns: the item's place in `items`.
+    @discardableResult
+    package mutating func publish(_ subject: Int, by index: Int, isEnd: Bool = false) -> Int {
+        let last = items.last { $0.subject == subject && $0.isGenuine && $0.domain == nodes[index].domain }
+        items.append(
+            OverlayItem(
+                subject: subject, order: (last?.order ?? 0) + 1, isEnd: isEnd, isGenuine: true,
+                domain: nodes[index].domain, begin: now))
+        learn(items.count - 1, from: nil, at: UInt32(index))
+        return items.count - 1
+    }
+
+    static func id(of item: Int) -> UpdateID { (UInt64(item) + 1) &* 0x9E37_79B9_7F4A_7C15 }
+
+    private func item(_ id: UpdateID) -> Int? {
+        // The inverse of the factor, so that no table is needed.
+        let item = id &* 0xF1DE_83E1_9937_733D &- 1
+        return item < UInt64(items.count) ? Int(item) : nil
+    }
+
+    mutating func arrive(_ item: Int, from: UInt32, to: UInt32) {
+        guard isOpen(from, to) else { return }
+        let place = Int(to)
+        nodes[place].receivedBytes += UInt32(settings.itemBytes)
+        let news = items[item]
+        guard news.isGenuine, news.domain == nodes[place].domain else {
+            return act(to) { $0.gossip.refused(from: UInt64(from), at: $1, effects: &$2) }
+        }
+        let known = nodes[place].held[news.subject]
+        guard known == 0 || items[Int(known - 1)].order < news.order else {
+            return act(to) { $0.gossip.repeated(Self.id(of: item), from: UInt64(from), effects: &$2) }
+        }
+        learn(item, from: from, at: to)
+    }
+
+    /// Verified, and new to this node.
+    private mutating func learn(_ item: Int, from sender: UInt32?, at index: UInt32) {
+        let (place, news) = (Int(index), items[item])
+        if nodes[place].isHonest {
+            items[item].arrivals[min(Int(now - news.begin) / 100, OverlayItem.tenths - 1)] += 1
+        }
+        nodes[place].held[news.subject] = UInt32(item + 1)
+        switch nodes[place].conduct {
+        case .withholds where sender != nil:
+            // It says to all that it has it.
+            for other in nodes[place].views.linked {
+                say(.have([Self.id(of: item)]), from: index, to: UInt32(other))
+            }
+            return
+        case .replays: replay(news.subject, from: index)
+        case .forges: forge(news.subject, from: index)
+        case .withholds, .delays, .honest: break
+        }
+        for other in nodes[place].plain where other != sender { send(item, from: index, to: other) }
+        guard nodes[place].release != .former else { return }
+        act(index) {
+            $0.gossip.learned(Self.id(of: item), from: sender.map { UInt64($0) }, at: $1, effects: &$2)
+        }
+    }
+
+    private mutating func replay(_ subject: Int, from index: UInt32) {
+        guard let old = items.indices.first(where: { items[$0].subject == subject && items[$0].isGenuine })
+        else { return }
+        for other in nodes[Int(index)].views.linked { send(old, from: index, to: UInt32(other)) }
+    }
+
+    private mutating func forge(_ subject: Int, from index: UInt32) {
+        // The same for all forgers, so that a million of them leave no more.
+        let isThere = items.indices.contains { items[$0].subject == subject && !items[$0].isGenuine }
+        if !isThere {
+            for (isGenuine, domain) in [(false, UInt8(0)), (true, 1)] {
+                items.append(
+                    OverlayItem(
+                        subject: subject, order: 1 << 30, isEnd: false, isGenuine: isGenuine, domain: domain,
+                        begin: now))
+            }
+        }
+        for item in items.indices where items[item].subject == subject && items[item].order == 1 << 30 {
+            for other in nodes[Int(index)].views.linked { send(item, from: index, to: UInt32(other)) }
+        }
+    }
+
+    // MARK: On the wire
+
+    mutating func push(_ id: UpdateID, from: UInt32, to: UInt32) {
+        guard let item = item(id), nodes[Int(from)].held[items[item].subject] > 0 else { return }
+        guard nodes[Int(from)].conduct != .withholds else { return }
+        // Whoever asks for something that is over gets what has followed it.
+        let held = Int(nodes[Int(from)].held[items[item].subject] - 1)
+        if held != item { say(.lack([id]), from: from, to: to) }
+        send(held, from: from, to: to)
+    }
+
+    mutating func send(_ item: Int, from: UInt32, to: UInt32) {
+        count(settings.itemBytes, of: from)
+        let late: UInt32 = nodes[Int(from)].conduct == .delays ? 3_000 : 0
+        add(.item(UInt32(item), from: from, to: to), after: delay(from, to) + late)
+    }
+
+    mutating func say(_ message: OverlayMessage, from: UInt32, to: UInt32) {
+        count(OverlayWorld.bytes(of: message), of: from)
+        add(.word(message, from: from, to: to), after: delay(from, to))
+    }
+
+    private mutating func count(_ bytes: Int, of index: UInt32) {
+        nodes[Int(index)].sentBytes += UInt32(bytes)
+        nodes[Int(index)].sentMessages += 1
+    }
+
+    /// With the record and the headers of a packet around it.
+    static func bytes(of message: OverlayMessage) -> Int {
+        let around = 2 + 16 + 5 + 66
+        return switch message {
+        case .have(let ids), .want(let ids), .lack(let ids), .holds(let ids, _): around + 8 * ids.count
+        case .slower, .later: around
+        case .sums(let sums): around + 8 * sums.count
+        }
+    }
+
+    // MARK: Comparing
+
+    func inventory(of index: UInt32) -> Inventory {
+        Inventory(nodes[Int(index)].held.lazy.filter { $0 > 0 }.map { Self.id(of: Int($0 - 1)) })
+    }
+
+    mutating func heard(_ message: OverlayMessage, from: UInt32, at index: UInt32) {
+        guard nodes[Int(index)].release != .former else { return }
+        if nodes[Int(index)].conduct == .withholds, case .want = message { return }
+        switch message {
+        case .sums(let sums):
+            if let answer = inventory(of: index).answer(to: sums) { say(answer, from: index, to: from) }
+        case .holds(let ids, let parts):
+            let (missing, surplus) = inventory(of: index).difference(from: ids, parts: parts)
+            if !surplus.isEmpty { say(.have(surplus), from: index, to: from) }
+            if !missing.isEmpty {
+                act(index) { $0.gossip.heard(.have(missing), from: UInt64(from), at: $1, effects: &$2) }
+            }
+        default: break
+        }
+        act(index) { $0.gossip.heard(message, from: UInt64(from), at: $1, effects: &$2) }
+    }
+}
