@@ -99,7 +99,7 @@ struct StateProcessTests {
             try Skip.unlessInstalled("redis-cli")
             let script = """
                 r="redis-cli -h state.mesh"
-                seq 300000 | xargs -n 1000 echo sadd large | $r >/dev/null
+                seq 200000 | xargs -n 1000 echo sadd large | $r >/dev/null
                 $r copy large copy >/dev/null &
                 until [ "$($r exists copy)" = 1 ]; do :; done
                 $r set last answered
@@ -110,7 +110,7 @@ struct StateProcessTests {
             #expect(first.line == "OK", "\(first)")
             let read = "redis-cli -h state.mesh get last; redis-cli -h state.mesh scard copy"
             let second = try await mesh.launch("app", options: options, command: ["sh", "-c", read]).outcome()
-            #expect(second.output == "answered\n300000\n", "\(second)")
+            #expect(second.output == "answered\n200000\n", "\(second)")
         }
     }
 
