@@ -4,7 +4,7 @@
 //
 //   One thread, one epoll: the socket at which `mesh` asks, its clients, signals, and a descriptor of each launch's
 //   process, which is readable once that has ended. Orders go to a placer (Placing), which assigns instances to this host.
-//   The InstanceManager says when each of those is started, checked and ended.
+//   The InstanceSupervisor says when each of those is started, checked and ended.
 //
 //   Launches are sessions of their own and live on without the runner. The next one finds them by their records, and
 //   watches them as its own, but for their exit codes, which only a parent hears.
@@ -18,7 +18,7 @@ import SidecarProtocol
 final class Runner {
     struct CheckName: Hashable {
         let slot: Slot
-        let question: InstanceManager.Question
+        let question: InstanceSupervisor.Question
     }
 
     enum Source {
@@ -46,7 +46,7 @@ final class Runner {
     private let listener: Int32
     private let signals: Int32
     private let epoll = mesh_epoll_create()
-    var keeper = InstanceManager()
+    var keeper = InstanceSupervisor()
     var timetable = Timetable()
     var scaling = Scaling()
     var gateway = GatewayWatch()
@@ -218,7 +218,8 @@ final class Runner {
                 recall(known, by: placement)
                 continue
             }
-            let placement = InstanceManager.Placement(.host, epoch: 1, version: known.spec.version(turn: 0))
+            let placement = InstanceSupervisor.Placement(
+                .host, epoch: 1, version: known.spec.version(turn: 0))
             try? files.at(known.number).save(known.spec, isWanted: known.isWanted, by: placement)
             recall(known, by: placement)
         }
@@ -228,7 +229,7 @@ final class Runner {
         }
     }
 
-    private func recall(_ known: ManagedFiles.Known, by placement: InstanceManager.Placement) {
+    private func recall(_ known: ManagedFiles.Known, by placement: InstanceSupervisor.Placement) {
         let name = Slot(known.spec.workload, known.number)
         let files = files.at(known.number)
         let record = LaunchRecord.running(by: files.launch(name.workload))
@@ -252,7 +253,7 @@ final class Runner {
         schedule(known.spec, since: files.time(of: name.workload))
     }
 
-    func carryOut(_ orders: [InstanceManager.Order]) {
+    func carryOut(_ orders: [InstanceSupervisor.Order]) {
         for order in orders {
             switch order {
             case .start(let name): start(name)

@@ -93,7 +93,7 @@ import Testing
         var (host, web) = try running()
         let before = host.keeper.instances(of: web.workload)
         for entry in before {
-            let placement = InstanceManager.Placement(.host, epoch: 1, version: web.version(turn: 0))
+            let placement = InstanceSupervisor.Placement(.host, epoch: 1, version: web.version(turn: 0))
             _ = host.keeper.update(entry.slot, to: web, by: placement, at: host.now)
         }
         web.source = "/another.yaml"

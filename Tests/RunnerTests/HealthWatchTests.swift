@@ -5,7 +5,7 @@ import Testing
 @testable import Runner
 
 @Suite struct HealthWatchTests {
-    static let begin = InstanceManagerTests.begin
+    static let begin = InstanceSupervisorTests.begin
 
     private static func check(restarts: Bool = true) -> HealthCheck {
         var check = HealthCheck(test: .probe(ServiceProbe(port: 80, path: "/")))
@@ -53,30 +53,30 @@ import Testing
         "an unhealthy program is ended and started after a pause, unless its check says otherwise",
         arguments: [true, false])
     func restarts(_ restarts: Bool) throws {
-        var spec = InstanceManagerTests.spec()
+        var spec = InstanceSupervisorTests.spec()
         spec.health = Self.check(restarts: restarts)
-        var keeper = InstanceManager()
-        _ = keeper.keep(spec, by: InstanceManagerTests.placement, at: Self.begin)
+        var keeper = InstanceSupervisor()
+        _ = keeper.keep(spec, by: InstanceSupervisorTests.placement, at: Self.begin)
         _ = keeper.orders(at: Self.begin)
-        keeper.started(InstanceManagerTests.web, process: 10, at: Self.begin)
+        keeper.started(InstanceSupervisorTests.web, process: 10, at: Self.begin)
         var now = Self.begin
-        var orders: [InstanceManager.Order] = []
+        var orders: [InstanceSupervisor.Order] = []
         // Each check takes too long.
-        for _ in 0..<100 where keeper.kept[InstanceManagerTests.web]?.health?.health.state == .starting {
+        for _ in 0..<100 where keeper.kept[InstanceSupervisorTests.web]?.health?.health.state == .starting {
             now = try #require(keeper.next)
             orders = keeper.orders(at: now)
         }
-        let end: [InstanceManager.Order] =
-            restarts ? [.signal(InstanceManagerTests.web, process: 10, isLast: false)] : []
-        #expect(orders == [.abandonCheck(InstanceManagerTests.web)] + end)
+        let end: [InstanceSupervisor.Order] =
+            restarts ? [.signal(InstanceSupervisorTests.web, process: 10, isLast: false)] : []
+        #expect(orders == [.abandonCheck(InstanceSupervisorTests.web)] + end)
         // What an earlier process's check says is nobody's.
-        #expect(keeper.checked(InstanceManagerTests.web, process: 9, .well, at: now) == [])
+        #expect(keeper.checked(InstanceSupervisorTests.web, process: 9, .well, at: now) == [])
         guard restarts else {
-            #expect(keeper.kept[InstanceManagerTests.web]?.report(at: now).state == .running)
+            #expect(keeper.kept[InstanceSupervisorTests.web]?.report(at: now).state == .running)
             return
         }
-        _ = keeper.ended(InstanceManagerTests.web, .killed(signal: 15), at: now)
-        let report = try #require(keeper.kept[InstanceManagerTests.web]?.report(at: now))
+        _ = keeper.ended(InstanceSupervisorTests.web, .killed(signal: 15), at: now)
+        let report = try #require(keeper.kept[InstanceSupervisorTests.web]?.report(at: now))
         #expect(report.state == .waiting && report.health == nil)
         #expect(report.lastEnd == "ended as unhealthy: no answer within 2000 ms")
         #expect(keeper.next == now + .milliseconds(100))
@@ -84,27 +84,28 @@ import Testing
 
     @Test("a changed check is taken over while the program runs")
     func changes() {
-        var keeper = InstanceManagerTests.running()
+        var keeper = InstanceSupervisorTests.running()
         #expect(keeper.next == nil)
-        var spec = InstanceManagerTests.spec()
+        var spec = InstanceSupervisorTests.spec()
         spec.health = Self.check()
         #expect(
             keeper.update(
-                InstanceManagerTests.web, to: spec, by: InstanceManagerTests.placement, at: Self.begin) == [])
+                InstanceSupervisorTests.web, to: spec, by: InstanceSupervisorTests.placement, at: Self.begin)
+                == [])
         #expect(keeper.next == Self.begin + .milliseconds(100))
         #expect(
             keeper.orders(at: Self.begin + .milliseconds(100)) == [
-                .check(InstanceManagerTests.web, process: 10)
+                .check(InstanceSupervisorTests.web, process: 10)
             ])
     }
 
     @Test("a sidecar is told at each check whether callers are to find its program")
     func readiness() throws {
-        var spec = InstanceManagerTests.spec()
+        var spec = InstanceSupervisorTests.spec()
         spec.readiness = .check(Self.check(restarts: false))
-        var keeper = InstanceManager()
-        let (web, now) = (InstanceManagerTests.web, Self.begin + .milliseconds(100))
-        _ = keeper.keep(spec, by: InstanceManagerTests.placement, at: Self.begin)
+        var keeper = InstanceSupervisor()
+        let (web, now) = (InstanceSupervisorTests.web, Self.begin + .milliseconds(100))
+        _ = keeper.keep(spec, by: InstanceSupervisorTests.placement, at: Self.begin)
         _ = keeper.orders(at: Self.begin)
         keeper.started(web, process: 10, at: Self.begin)
         #expect(keeper.kept[web]?.report(at: now).isUnready == true)
@@ -118,7 +119,8 @@ import Testing
         spec.health = Self.check(restarts: false)
         spec.readiness = .healthy
         #expect(
-            keeper.update(InstanceManagerTests.web, to: spec, by: InstanceManagerTests.placement, at: now)
+            keeper.update(
+                InstanceSupervisorTests.web, to: spec, by: InstanceSupervisorTests.placement, at: now)
                 == [])
         #expect(keeper.orders(at: now + .milliseconds(100)) == [.check(web, process: 10)])
         #expect(
@@ -127,7 +129,8 @@ import Testing
             ])
         spec.readiness = nil
         #expect(
-            keeper.update(InstanceManagerTests.web, to: spec, by: InstanceManagerTests.placement, at: now)
+            keeper.update(
+                InstanceSupervisorTests.web, to: spec, by: InstanceSupervisorTests.placement, at: now)
                 == [
                     .tell(web, process: 10, isReady: true)
                 ])

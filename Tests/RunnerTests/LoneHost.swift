@@ -7,8 +7,8 @@ import SidecarProtocol
 @testable import Runner
 
 struct LoneHost {
-    private(set) var now = InstanceManagerTests.begin
-    var keeper = InstanceManager()
+    private(set) var now = InstanceSupervisorTests.begin
+    var keeper = InstanceSupervisor()
     private(set) var placer = HostPlacer(host: "a", begun: 1)
     private var specs: [WorkloadName: WorkloadSpec] = [:]
     private var lastProcess: Int32 = 0
@@ -62,7 +62,7 @@ struct LoneHost {
             switch order {
             case .start(let slot, let epoch, let version):
                 guard let spec = specs[slot.workload] else { continue }
-                let placement = InstanceManager.Placement(.host, epoch: epoch, version: version)
+                let placement = InstanceSupervisor.Placement(.host, epoch: epoch, version: version)
                 carryOut(keeper.keep(spec, as: slot.number, by: placement, at: now))
             case .end(let slot, _): carryOut(keeper.forget(slot, at: now))
             }
@@ -71,7 +71,7 @@ struct LoneHost {
         carryOut(keeper.orders(at: now))
     }
 
-    private mutating func carryOut(_ orders: [InstanceManager.Order]) {
+    private mutating func carryOut(_ orders: [InstanceSupervisor.Order]) {
         for order in orders {
             switch order {
             case .start(let slot):

@@ -20,7 +20,7 @@ import Testing
     @Test("a wish comes back from the disk as it was saved, and an unreadable one harms no other")
     func saves() throws {
         defer { finish() }
-        var spec = InstanceManagerTests.spec(.onFailure)
+        var spec = InstanceSupervisorTests.spec(.onFailure)
         spec.environment = ["A=1", "B="]
         spec.surroundings = ["PATH=/bin"]
         spec.patience = .seconds(7)
@@ -31,15 +31,15 @@ import Testing
         spec.preparation.folders = [.init(path: "/run/a", mode: 0o700)]
         spec.preparation.umask = 0o27
         spec.preparation.nice = -5
-        try files.save(spec, isWanted: false, by: InstanceManagerTests.placement)
+        try files.save(spec, isWanted: false, by: InstanceSupervisorTests.placement)
         let other = files.paths.keptFolder + "/default/broken"
         try FileManager.default.createDirectory(atPath: other, withIntermediateDirectories: true)
         try Data([1, 2]).write(to: URL(filePath: other + "/wish"))
         var complaints: [String] = []
         let loaded = files.load { complaints.append($0) }
         #expect(loaded.count == 1 && loaded[0].spec == spec && !loaded[0].isWanted && loaded[0].number == 0)
-        #expect(loaded[0].placement == InstanceManagerTests.placement)
-        let placement = InstanceManager.Placement(.domain, epoch: 3, version: .max)
+        #expect(loaded[0].placement == InstanceSupervisorTests.placement)
+        let placement = InstanceSupervisor.Placement(.domain, epoch: 3, version: .max)
         try files.at(4).save(spec, isWanted: true, by: placement)
         let second = try #require(files.load { _ in }.first { $0.number == 4 })
         #expect(second.placement == placement && second.isWanted)
@@ -53,18 +53,18 @@ import Testing
     @Test("that something is stopped is written where it stands, which a full disk has room for")
     func stopsInPlace() throws {
         defer { finish() }
-        let spec = InstanceManagerTests.spec()
-        try files.save(spec, isWanted: true, by: InstanceManagerTests.placement)
+        let spec = InstanceSupervisorTests.spec()
+        try files.save(spec, isWanted: true, by: InstanceSupervisorTests.placement)
         let path = files.folder(spec.workload) + "/wish"
         func inode() -> ino_t {
             var status = stat()
             return stat(path, &status) == 0 ? status.st_ino : 0
         }
         let before = inode()
-        try files.save(spec, isWanted: false, by: InstanceManagerTests.placement)
+        try files.save(spec, isWanted: false, by: InstanceSupervisorTests.placement)
         #expect(inode() == before && before != 0)
         #expect(files.load { _ in }.first?.isWanted == false)
-        try files.save(spec, isWanted: true, by: InstanceManagerTests.placement)
+        try files.save(spec, isWanted: true, by: InstanceSupervisorTests.placement)
         #expect(files.load { _ in }.first?.isWanted == true)
     }
 
@@ -84,8 +84,8 @@ import Testing
     @Test("an end that no start follows is known until the next start")
     func ends() throws {
         defer { finish() }
-        let name = InstanceManagerTests.name
-        try files.save(InstanceManagerTests.spec(), isWanted: true, by: InstanceManagerTests.placement)
+        let name = InstanceSupervisorTests.name
+        try files.save(InstanceSupervisorTests.spec(), isWanted: true, by: InstanceSupervisorTests.placement)
         #expect(files.end(of: name) == nil)
         files.note(3 << 8, of: name)
         #expect(files.end(of: name) == .exited(code: 3, said: ""))
@@ -113,21 +113,23 @@ import Testing
     func messages() throws {
         let requests: [RunnerRequest] = [
             .list, .keep([1, 2], restarts: true), .own(.place([5])), .own(.hosts),
-            .forget(InstanceManagerTests.name), .takePart, .place([3]), .order(InstanceManagerTests.name),
-            .formerOrder(InstanceManagerTests.name), .hosts, .relay,
-            .restart(Slot(InstanceManagerTests.name, 1)),
+            .forget(InstanceSupervisorTests.name), .takePart, .place([3]),
+            .order(InstanceSupervisorTests.name),
+            .formerOrder(InstanceSupervisorTests.name), .hosts, .relay,
+            .restart(Slot(InstanceSupervisorTests.name, 1)),
             .told(key: "beat", value: [4]), .placed,
         ]
         for request in requests { #expect(try RunnerRequest(canonical: request.encoded()) == request) }
         var kept = ManagedWorkload(
-            workload: InstanceManagerTests.name, source: "/a", state: .waiting, process: 7, span: .seconds(3),
+            workload: InstanceSupervisorTests.name, source: "/a", state: .waiting, process: 7,
+            span: .seconds(3),
             restarts: 2,
             lastEnd: "exit code 1")
         kept.health = ManagedWorkload.Health(state: .unhealthy, reason: "refused")
         (kept.number, kept.isPlaced) = (2, true)
-        var work = PlacedList.Work(InstanceManagerTests.name)
+        var work = PlacedList.Work(InstanceSupervisorTests.name)
         (work.source, work.place.home, work.volumes, work.version) = ("/a", "b", ["default/data"], 7)
-        work.needs = [Need(workload: InstanceManagerTests.name, condition: .healthy)]
+        work.needs = [Need(workload: InstanceSupervisorTests.name, condition: .healthy)]
         var list = PlacedList()
         (list.works, list.isHeard, list.formerHosts, list.host) = ([work], true, [[1]], "a")
         for answer in [

@@ -99,7 +99,7 @@ import Testing
         var host = LoneHost()
         var job = try LoneHost.spec("job")
         job.restart = .onFailure
-        let placement = InstanceManager.Placement(.host, epoch: 1, version: job.version(turn: 0))
+        let placement = InstanceSupervisor.Placement(.host, epoch: 1, version: job.version(turn: 0))
         _ = host.keeper.recall(
             job, by: placement, isWanted: true, process: nil, end: .exited(code: 0, said: ""), at: host.now)
         host.apply(job)

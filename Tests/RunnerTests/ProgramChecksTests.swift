@@ -5,7 +5,7 @@ import Testing
 @testable import Runner
 
 @Suite("Checks of several programs") struct ProgramChecksTests {
-    private static let (web, begin) = (InstanceManagerTests.web, InstanceManagerTests.begin)
+    private static let (web, begin) = (InstanceSupervisorTests.web, InstanceSupervisorTests.begin)
 
     private static func check(_ port: UInt16) -> HealthCheck {
         var check = HealthCheck(test: .probe(ServiceProbe(port: port, path: nil)))
@@ -14,15 +14,15 @@ import Testing
     }
 
     /// Runs as process 10: `page` with both checks, and `queue` with one of its readiness.
-    private static func keeper() -> InstanceManager {
-        var spec = InstanceManagerTests.spec()
+    private static func keeper() -> InstanceSupervisor {
+        var spec = InstanceSupervisorTests.spec()
         spec.readiness = .programs
         spec.checks = [
             ProgramChecks(program: "page", health: check(1), readiness: check(2)),
             ProgramChecks(program: "queue", health: nil, readiness: check(3)),
         ]
-        var keeper = InstanceManager()
-        _ = keeper.keep(spec, by: InstanceManagerTests.placement, at: begin)
+        var keeper = InstanceSupervisor()
+        _ = keeper.keep(spec, by: InstanceSupervisorTests.placement, at: begin)
         _ = keeper.orders(at: begin)
         keeper.started(web, process: 10, at: begin)
         return keeper
@@ -32,11 +32,11 @@ import Testing
     func readiness() throws {
         var keeper = Self.keeper()
         let now = Self.begin + .milliseconds(100)
-        let questions: [InstanceManager.Question] = [
+        let questions: [InstanceSupervisor.Question] = [
             .healthOf("page"), .readinessOf("page"), .readinessOf("queue"),
         ]
         #expect(keeper.orders(at: now) == questions.map { .check(Self.web, process: 10, of: $0) })
-        func tell(_ isReady: Bool) -> [InstanceManager.Order] {
+        func tell(_ isReady: Bool) -> [InstanceSupervisor.Order] {
             [.tell(Self.web, process: 10, isReady: isReady)]
         }
         #expect(
@@ -63,7 +63,7 @@ import Testing
     func health() throws {
         var keeper = Self.keeper()
         var now = Self.begin
-        var ends: [InstanceManager.Order] = []
+        var ends: [InstanceSupervisor.Order] = []
         for _ in 0..<100 where ends.isEmpty {
             now = try #require(keeper.next)
             for case .check(_, _, let question) in keeper.orders(at: now) {

@@ -16,14 +16,14 @@ import Testing
 
     private func give(_ subject: PlacementOrder.Subject, _ placing: Placing, at second: Int64) throws {
         let order = PlacementOrder(domain: nil, issuedAt: WallTime(seconds: second), subject: subject)
-        try placing.accept(order.unsigned(), at: InstanceManagerTests.begin)
+        try placing.accept(order.unsigned(), at: InstanceSupervisorTests.begin)
     }
 
     @Test("the next runner has each order and the spec before it; a stop needs no room, and isn't a change")
     func reads() throws {
         defer { try? FileManager.default.removeItem(atPath: paths.state) }
-        let (first, name) = (InstanceManagerTests.spec(), InstanceManagerTests.name)
-        let second = InstanceManagerTests.spec(.never)
+        let (first, name) = (InstanceSupervisorTests.spec(), InstanceSupervisorTests.name)
+        let second = InstanceSupervisorTests.spec(.never)
         let placing = Placing(own: paths) { Issue.record("\($0)") }
         try give(.run(first, isStopped: false, turn: 0), placing, at: 1)
         try give(.run(second, isStopped: false, turn: 0), placing, at: 2)
@@ -48,7 +48,7 @@ import Testing
     @Test("a host alone takes a file for several hosts as it is, and heeds the labels that it was given")
     func labels() throws {
         defer { try? FileManager.default.removeItem(atPath: paths.state) }
-        var spec = InstanceManagerTests.spec()
+        var spec = InstanceSupervisorTests.spec()
         spec.place.conditions = try ["disk=ssd", "b"].map { try ConfigurationGrammar.condition($0) }
         let placing = Placing(own: paths) { Issue.record("\($0)") }
         try give(.run(spec, isStopped: false, turn: 0), placing, at: 1)

@@ -5,11 +5,11 @@ import Testing
 @testable import Runner
 
 @Suite struct TimetableTests {
-    private static let begin = InstanceManagerTests.begin
-    private static let web = InstanceManagerTests.web
+    private static let begin = InstanceSupervisorTests.begin
+    private static let web = InstanceSupervisorTests.web
 
     private static func spec(_ overlap: Schedule.Overlap) throws -> WorkloadSpec {
-        var spec = InstanceManagerTests.spec()
+        var spec = InstanceSupervisorTests.spec()
         try spec.schedule.read("@hourly")
         spec.schedule.overlap = overlap
         return spec
@@ -19,7 +19,7 @@ import Testing
 
     @Test("times are followed once, also those that passed while nobody was there")
     func follows() throws {
-        let name = InstanceManagerTests.name
+        let name = InstanceSupervisorTests.name
         let schedule = try TimetableTests.spec(.forbid).schedule
         var table = Timetable()
         table.take(schedule, of: name, at: WallTime(seconds: 100), TimetableTests.utc)
@@ -45,11 +45,11 @@ import Testing
     }
 
     /// One that runs as process 10, by its schedule.
-    private static func running(_ overlap: Schedule.Overlap) throws -> InstanceManager {
-        var keeper = InstanceManager()
-        #expect(keeper.keep(try spec(overlap), by: InstanceManagerTests.placement, at: begin) == [])
+    private static func running(_ overlap: Schedule.Overlap) throws -> InstanceSupervisor {
+        var keeper = InstanceSupervisor()
+        #expect(keeper.keep(try spec(overlap), by: InstanceSupervisorTests.placement, at: begin) == [])
         #expect(keeper.orders(at: begin) == [] && keeper.next == nil)
-        #expect(keeper.timeCame(for: InstanceManagerTests.name, at: begin) == ([], false))
+        #expect(keeper.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], false))
         #expect(keeper.orders(at: begin) == [.start(web)])
         keeper.started(web, process: 10, at: begin)
         return keeper
@@ -59,11 +59,11 @@ import Testing
     func runs() throws {
         var keeper = try TimetableTests.running(.forbid)
         let (begin, web) = (TimetableTests.begin, TimetableTests.web)
-        #expect(keeper.timeCame(for: InstanceManagerTests.name, at: begin) == ([], true))
+        #expect(keeper.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], true))
         // What runs goes on by the spec that it began with.
         var changed = try TimetableTests.spec(.forbid)
         changed.configuration = [2]
-        #expect(keeper.keep(changed, by: InstanceManagerTests.placement, at: begin) == [])
+        #expect(keeper.keep(changed, by: InstanceSupervisorTests.placement, at: begin) == [])
         #expect(keeper.ended(web, .exited(code: 0, said: ""), at: begin) == [])
         #expect(keeper.orders(at: begin) == [] && keeper.next == nil)
         #expect(keeper.restart(web, at: begin) == [])
@@ -71,7 +71,7 @@ import Testing
         keeper.started(web, process: 11, at: begin)
         #expect(keeper.stop(web, at: begin) == [.signal(web, process: 11, isLast: false)])
         #expect(keeper.ended(web, .killed(signal: 15), at: begin) == [])
-        #expect(keeper.timeCame(for: InstanceManagerTests.name, at: begin) == ([], false))
+        #expect(keeper.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], false))
         #expect(keeper.orders(at: begin) == [])
     }
 
@@ -80,14 +80,14 @@ import Testing
         let (begin, web) = (TimetableTests.begin, TimetableTests.web)
         var keeper = try TimetableTests.running(.replace)
         #expect(
-            keeper.timeCame(for: InstanceManagerTests.name, at: begin)
+            keeper.timeCame(for: InstanceSupervisorTests.name, at: begin)
                 == ([.signal(web, process: 10, isLast: false)], false))
         #expect(keeper.ended(web, .killed(signal: 15), at: begin) == [])
         #expect(keeper.orders(at: begin) == [.start(web)])
 
         keeper = try TimetableTests.running(.allow)
-        let beside = Slot(InstanceManagerTests.name, UInt32(Limits.instancesMaximum))
-        #expect(keeper.timeCame(for: InstanceManagerTests.name, at: begin) == ([], false))
+        let beside = Slot(InstanceSupervisorTests.name, UInt32(Limits.instancesMaximum))
+        #expect(keeper.timeCame(for: InstanceSupervisorTests.name, at: begin) == ([], false))
         #expect(keeper.orders(at: begin) == [.start(beside)])
         #expect(keeper.kept[beside]?.isExtra == true && keeper.kept[web]?.isExtra == false)
         keeper.started(beside, process: 11, at: begin)

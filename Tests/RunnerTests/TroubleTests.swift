@@ -13,9 +13,9 @@ struct TroubleTests {
     func crashLoop(runsFor seconds: UInt64) throws {
         let spec = try LoneHost.spec("web")
         var (keeper, troubles, now, slot) = (
-            InstanceManager(), ServiceTroubles(), InstanceManagerTests.begin, Slot(spec.workload)
+            InstanceSupervisor(), ServiceTroubles(), InstanceSupervisorTests.begin, Slot(spec.workload)
         )
-        _ = keeper.keep(spec, by: InstanceManager.Placement(.host, epoch: 1, version: 1), at: now)
+        _ = keeper.keep(spec, by: InstanceSupervisor.Placement(.host, epoch: 1, version: 1), at: now)
         func pass(_ seconds: UInt64) {
             troubles.review(keeper, at: now)
             now = now + .seconds(seconds)

@@ -17,7 +17,7 @@ import Testing
 
     @Test("the average of the last seconds, of the same run alone")
     func average() {
-        let (web, start) = (InstanceManagerTests.web, InstanceManagerTests.begin)
+        let (web, start) = (InstanceSupervisorTests.web, InstanceSupervisorTests.begin)
         let second = ProcessUsage.ticksPerSecond
         var watch = UsageWatch()
         watch.note(web, 10, ProcessUsage(ticks: 5 * second, memory: 1), at: start)

@@ -41,7 +41,7 @@ struct ServiceTroubles {
     ///   - entry: as it was before.
     ///   - how: without its output.
     mutating func ended(
-        _ entry: InstanceManager.Kept, _ end: ProcessEnd, _ how: String, at now: MonotonicTime
+        _ entry: InstanceSupervisor.Kept, _ end: ProcessEnd, _ how: String, at now: MonotonicTime
     ) {
         let isClean = end.isClean && entry.endsUnhealthy == nil
         let restart = entry.spec.restart
@@ -56,7 +56,7 @@ struct ServiceTroubles {
     }
 
     /// One of an instance's several programs has ended, and is started again.
-    mutating func programEnded(_ entry: InstanceManager.Kept, _ how: String, at now: MonotonicTime) {
+    mutating func programEnded(_ entry: InstanceSupervisor.Kept, _ how: String, at now: MonotonicTime) {
         begin(.restarting, entry, how, ends[entry.slot.workload].map { now - $0 } ?? .seconds(0), at: now)
         // Its pauses grow, and the launch runs all the time.
         if let calm = watches[entry.slot.workload]?.calm {
@@ -65,7 +65,7 @@ struct ServiceTroubles {
     }
 
     private mutating func begin(
-        _ kind: Trouble.Kind, _ entry: InstanceManager.Kept, _ how: String, _ ran: MonotonicTime.Span,
+        _ kind: Trouble.Kind, _ entry: InstanceSupervisor.Kept, _ how: String, _ ran: MonotonicTime.Span,
         at now: MonotonicTime
     ) {
         let name = entry.slot.workload
@@ -78,7 +78,7 @@ struct ServiceTroubles {
         watches[name] = watch
     }
 
-    mutating func review(_ keeper: InstanceManager, at now: MonotonicTime) {
+    mutating func review(_ keeper: InstanceSupervisor, at now: MonotonicTime) {
         var (ill, versions): (Set<WorkloadName>, [WorkloadName: UInt64]) = ([], [:])
         for entry in keeper.kept.values where entry.isWanted && !entry.isPredecessor {
             let (name, health) = (entry.slot.workload, entry.standing?.state)
@@ -98,7 +98,7 @@ struct ServiceTroubles {
     }
 }
 
-extension InstanceManager.Kept {
+extension InstanceSupervisor.Kept {
     /// It waits for its next try, or its last run has failed and no later one has succeeded.
     fileprivate var isIll: Bool {
         let hasFailed = lastEnd?.isClean == false

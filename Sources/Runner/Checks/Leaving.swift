@@ -37,7 +37,7 @@ extension Runner {
     }
 }
 
-extension InstanceManager {
+extension InstanceSupervisor {
     /// The stop timeout counts from the program's signal.
     fileprivate mutating func postponeKill(of slot: Slot, by span: MonotonicTime.Span) {
         guard case .ending(let process, let since, let killAt?)? = kept[slot]?.phase else { return }

@@ -14,7 +14,7 @@ extension Runner {
     /// Sends the live keys of a spec to an instance's sidecar, where they have changed.
     ///
     /// - Returns: false where only a new start puts them in force.
-    func reload(_ entry: InstanceManager.Kept, to spec: WorkloadSpec) -> Bool {
+    func reload(_ entry: InstanceSupervisor.Kept, to spec: WorkloadSpec) -> Bool {
         guard case .running(let process, _) = entry.phase, var wanted = spec.typed,
             entry.spec.typed?.liveKeysChanged(in: wanted).isEmpty != true
         else { return true }

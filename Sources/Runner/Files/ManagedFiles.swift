@@ -18,7 +18,7 @@ struct ManagedFiles {
         var number: UInt32
         var isWanted: Bool
         /// Nil where an earlier release kept it on this host alone, without an order.
-        var placement: InstanceManager.Placement?
+        var placement: InstanceSupervisor.Placement?
     }
 
     let paths: MeshPaths
@@ -36,7 +36,7 @@ struct ManagedFiles {
 
     /// Not synced: after a loss of power the placer assigns it anew. Unchanged files are left alone, so that a full disk
     /// keeps nothing that has run before from running again.
-    func save(_ spec: WorkloadSpec, isWanted: Bool, by placement: InstanceManager.Placement)
+    func save(_ spec: WorkloadSpec, isWanted: Bool, by placement: InstanceSupervisor.Placement)
         throws(RunnerFailure)
     {
         let name = spec.workload
@@ -118,9 +118,9 @@ struct ManagedFiles {
         var known = Known(spec: spec, number: 0, isWanted: isWanted)
         guard parts.count >= 4, case .unsigned(let version) = parts[3] else { return known }
         if case .unsigned(let epoch) = parts[2] {
-            known.placement = InstanceManager.Placement(.domain, epoch: epoch, version: version)
+            known.placement = InstanceSupervisor.Placement(.domain, epoch: epoch, version: version)
         } else {
-            known.placement = InstanceManager.Placement(.host, epoch: 1, version: version)
+            known.placement = InstanceSupervisor.Placement(.host, epoch: 1, version: version)
         }
         return known
     }

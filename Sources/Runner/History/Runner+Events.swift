@@ -22,7 +22,7 @@ extension Runner {
     }
 
     /// Before the keeper hears of it.
-    func recordStart(of entry: InstanceManager.Kept) {
+    func recordStart(of entry: InstanceSupervisor.Kept) {
         guard !entry.slot.workload.isMeshOwn else { return }
         let text =
             entry.spec.schedule.isSet && !entry.runsAgain
@@ -75,7 +75,7 @@ extension Runner {
     }
 
     /// Tells the entry for an instance's end why it was asked to end.
-    func explainEnd(of entry: InstanceManager.Kept?, _ reason: String) {
+    func explainEnd(of entry: InstanceSupervisor.Kept?, _ reason: String) {
         guard let entry, case .running(let process, _) = entry.phase else { return }
         history.reasons[process] = reason
     }

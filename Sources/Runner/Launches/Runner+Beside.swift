@@ -1,4 +1,4 @@
-// A changed single instance starts beside its predecessor on this host, unless two must not run (`InstanceManager+Predecessors`).
+// A changed single instance starts beside its predecessor on this host, unless two must not run (`InstanceSupervisor+Predecessors`).
 
 import Glibc
 import Placement
@@ -10,7 +10,7 @@ extension Runner {
     ///
     /// - Returns: true where that version was the predecessor's, which has the slot again.
     func makeWay(
-        in slot: Slot, for spec: WorkloadSpec, by placement: InstanceManager.Placement, _ placing: Placing,
+        in slot: Slot, for spec: WorkloadSpec, by placement: InstanceSupervisor.Placement, _ placing: Placing,
         at now: MonotonicTime
     ) throws(RunnerFailure) -> Bool {
         guard slot.number == 0, let entry = keeper.kept[slot], entry.placement.scope == placement.scope,

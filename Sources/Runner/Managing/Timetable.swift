@@ -55,14 +55,14 @@ package struct Timetable: Sendable {
 
 // MARK: - Starting them
 
-extension InstanceManager {
+extension InstanceSupervisor {
     /// How many may run beside each other.
     private static let extrasMaximum: UInt32 = 16
 
     /// Behind all numbers that a placer gives out.
     func freeExtra(of name: WorkloadName) -> Slot? {
         let first = UInt32(Limits.instancesMaximum)
-        return (first..<first + InstanceManager.extrasMaximum).map { Slot(name, $0) }.first {
+        return (first..<first + InstanceSupervisor.extrasMaximum).map { Slot(name, $0) }.first {
             kept[$0] == nil
         }
     }
@@ -103,7 +103,7 @@ extension InstanceManager {
     }
 }
 
-extension InstanceManager.Kept {
+extension InstanceSupervisor.Kept {
     /// It runs beside others, as a predecessor or since its time came while they ran, and goes with its end.
     package var isExtra: Bool { UInt64(slot.number) >= Limits.instancesMaximum }
 

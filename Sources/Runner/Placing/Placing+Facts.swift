@@ -6,7 +6,8 @@ import Primitives
 import SidecarProtocol
 
 extension Placing {
-    func domainFacts(_ keeper: InstanceManager, _ uses: VolumeUses, at now: MonotonicTime) -> HostPlacer.Facts
+    func domainFacts(_ keeper: InstanceSupervisor, _ uses: VolumeUses, at now: MonotonicTime)
+        -> HostPlacer.Facts
     {
         if let due = store?.looksAt, due <= now {
             look(at: now)
@@ -38,7 +39,7 @@ extension Placing {
         }
     }
 
-    func noteVolumes(of name: WorkloadName, _ keeper: InstanceManager) {
+    func noteVolumes(of name: WorkloadName, _ keeper: InstanceSupervisor) {
         if keeper.instances(of: name).contains(where: { $0.spec.writesVolumes(paths) }) {
             facts.volumeWriters.insert(name)
         } else {

@@ -23,7 +23,7 @@ extension Placing {
         formerOrders[order.key].flatMap { PlacementOrder(accepted: $0) }?.issuedAt == order.fallbackTime
     }
 
-    func fallBack(_ keeper: InstanceManager, at now: MonotonicTime, _ log: (String) -> Void) {
+    func fallBack(_ keeper: InstanceSupervisor, at now: MonotonicTime, _ log: (String) -> Void) {
         for (name, fallback) in fallbacks {
             guard let failed = orders[fallback.key], let bytes = formerOrders[fallback.key],
                 !placer.hasProved(name),
@@ -47,7 +47,7 @@ extension Placing {
     }
 }
 
-extension InstanceManager {
+extension InstanceSupervisor {
     /// Nil unless an instance of this version has ended, or is unhealthy.
     fileprivate func failure(of name: WorkloadName, in scope: OrderScope, by version: UInt64) -> Setback
         .Cause?

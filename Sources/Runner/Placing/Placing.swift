@@ -123,7 +123,7 @@ final class Placing {
 
     /// Nothing where nothing has changed: heartbeats alone cost next to nothing.
     func decide(
-        _ launches: InstanceManager.Launches, _ keeper: InstanceManager, _ uses: VolumeUses,
+        _ launches: InstanceSupervisor.Launches, _ keeper: InstanceSupervisor, _ uses: VolumeUses,
         at now: MonotonicTime
     ) -> [HostPlacer.Order] {
         files.retry(at: now)

@@ -49,7 +49,7 @@ extension Runner {
         unlink(files.paths.leaseFile(of: slot))
     }
 
-    private func enforceLease(on entry: InstanceManager.Kept, _ placing: Placing, at now: MonotonicTime) {
+    private func enforceLease(on entry: InstanceSupervisor.Kept, _ placing: Placing, at now: MonotonicTime) {
         guard let process = entry.phase.process else { return }
         let (slot, name) = (entry.slot, entry.slot.workload)
         guard let needed = placing.leases.needed[name] else {

@@ -50,7 +50,8 @@ extension Runner {
             switch order {
             case .start(let slot, let epoch, let version):
                 hold(
-                    slot, InstanceManager.Placement(placing.scope, epoch: epoch, version: version), placing,
+                    slot, InstanceSupervisor.Placement(placing.scope, epoch: epoch, version: version),
+                    placing,
                     at: now)
             case .end(let slot, let why): end(slot, because: why, placing, at: now)
             }
@@ -82,7 +83,7 @@ extension Runner {
     // MARK: Starts
 
     private func hold(
-        _ slot: Slot, _ placement: InstanceManager.Placement, _ placing: Placing, at now: MonotonicTime
+        _ slot: Slot, _ placement: InstanceSupervisor.Placement, _ placing: Placing, at now: MonotonicTime
     ) {
         let entry = keeper.kept[slot]
         guard placing.works[slot.workload]?.version == placement.version,
@@ -134,7 +135,7 @@ extension Runner {
         }
     }
 
-    func store(_ spec: WorkloadSpec, as number: UInt32, by placement: InstanceManager.Placement)
+    func store(_ spec: WorkloadSpec, as number: UInt32, by placement: InstanceSupervisor.Placement)
         throws(RunnerFailure)
     {
         for file in spec.files { try put(file, of: spec.workload) }
@@ -159,7 +160,7 @@ extension Runner {
         for entry in entries { end(entry, isStop: false, at: now) }
     }
 
-    func end(_ entry: InstanceManager.Kept, isStop: Bool, at now: MonotonicTime) {
+    func end(_ entry: InstanceSupervisor.Kept, isStop: Bool, at now: MonotonicTime) {
         // Should the runner end before the program does, the next one goes on ending it.
         try? files.at(entry.slot.number).save(entry.spec, isWanted: false, by: entry.placement)
         carryOut(isStop ? keeper.stop(entry.slot, at: now) : keeper.forget(entry.slot, at: now))
@@ -180,7 +181,7 @@ extension Runner {
     }
 }
 
-extension InstanceManager.Kept {
+extension InstanceSupervisor.Kept {
     /// Whether no `mesh restart` lies between its version and an order of this turn.
     fileprivate func isOfTurn(_ turn: UInt64) -> Bool { spec.version(turn: turn) == placement.version }
 }

@@ -4,7 +4,7 @@
 import Primitives
 import SidecarProtocol
 
-extension InstanceManager {
+extension InstanceSupervisor {
     /// What is asked of a program that runs.
     package enum Question: Hashable, Sendable {
         case health
@@ -32,8 +32,8 @@ extension InstanceManager {
 
 extension WorkloadSpec {
     /// What is to be asked of it, in this order.
-    var questions: [(question: InstanceManager.Question, check: HealthCheck)] {
-        var found: [(InstanceManager.Question, HealthCheck?)] = [
+    var questions: [(question: InstanceSupervisor.Question, check: HealthCheck)] {
+        var found: [(InstanceSupervisor.Question, HealthCheck?)] = [
             (.health, health), (.readiness, readiness?.check),
         ]
         for check in checks {
@@ -43,12 +43,12 @@ extension WorkloadSpec {
         return found.compactMap { question, check in check.map { (question, $0) } }
     }
 
-    func watches(at now: MonotonicTime) -> [InstanceManager.Question: HealthWatch] {
+    func watches(at now: MonotonicTime) -> [InstanceSupervisor.Question: HealthWatch] {
         Dictionary(uniqueKeysWithValues: questions.map { ($0.question, HealthWatch($0.check, at: now)) })
     }
 }
 
-extension InstanceManager.Kept {
+extension InstanceSupervisor.Kept {
     package var health: HealthWatch? { watches[.health] }
     package var readiness: HealthWatch? { watches[.readiness] }
 

@@ -14,7 +14,7 @@
 import Primitives
 import SidecarProtocol
 
-package struct InstanceManager: Sendable {
+package struct InstanceSupervisor: Sendable {
     package enum Order: Hashable, Sendable {
         case start(Slot)
         case signal(Slot, process: Int32, isLast: Bool)
@@ -321,7 +321,7 @@ package struct InstanceManager: Sendable {
     private func mayStart(_ slot: Slot) -> Bool { !isClosing && !held.contains(slot) }
 }
 
-extension InstanceManager.Kept {
+extension InstanceSupervisor.Kept {
     var isRunning: Bool { if case .running = phase { true } else { false } }
 
     fileprivate func nextStart(after end: ProcessEnd, at now: MonotonicTime) -> MonotonicTime? {

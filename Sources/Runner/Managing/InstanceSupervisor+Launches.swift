@@ -4,7 +4,7 @@ import Placement
 import Primitives
 import SidecarProtocol
 
-extension InstanceManager {
+extension InstanceSupervisor {
     struct Launches {
         var all: [Slot: HostPlacer.Launch] = [:]
         /// When one of them is another by time alone.

@@ -7,7 +7,7 @@ import Placement
 import Primitives
 import SidecarProtocol
 
-extension InstanceManager {
+extension InstanceSupervisor {
     func predecessor(of name: WorkloadName) -> Kept? {
         instances(of: name).first { $0.isPredecessor && $0.isWanted }
     }
@@ -31,6 +31,6 @@ extension InstanceManager {
     }
 }
 
-extension InstanceManager.Kept {
+extension InstanceSupervisor.Kept {
     var isPredecessor: Bool { isExtra && !spec.schedule.isSet }
 }
