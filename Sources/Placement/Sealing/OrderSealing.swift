@@ -146,12 +146,18 @@ package struct OrderSealing {
                 of: order.outline.signed(by: signer, certificate: own.certificate), atLeast: 2)
         } else {
             parts =
-                [order.key, PlacementOrder.formerPrefix + order.key].compactMap { stored[$0] }.first {
-                    $0.issuedAt == order.issuedAt && $0.outline?.version == order.version
-                }?.outline?.parts
+                storedOutline(of: order, under: order.key)
+                ?? storedOutline(of: order, under: PlacementOrder.formerPrefix + order.key)
         }
         return CBOR.array((parts ?? [.bytes([]), .bytes([])]) + [.bytes(seal(bytes, about: spec.workload))])
             .encoded()
+    }
+
+    private func storedOutline(of order: PlacementOrder, under key: String) -> [CBOR]? {
+        guard let entry = stored[key], entry.issuedAt == order.issuedAt, let outline = entry.outline,
+            outline.version == order.version
+        else { return nil }
+        return outline.parts
     }
 
     /// Nobody vouches for the order of a removed host.
