@@ -22,12 +22,8 @@ let simulated: [SwiftSetting] =
     common + [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
 
 /// Optimization takes seven eighths of a module's compilation, most of it to specialize the standard library's collections. No byte
-/// of a connection passes these modules, so they are optimized for size.
+/// of a connection passes these modules, so they are optimized for size. Without optimization `mesh logs` takes several times as long.
 let small: [SwiftSetting] = house + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
-
-/// The command line mostly waits for other processes. A loop over the bytes of large input belongs into another module.
-let unoptimized: [SwiftSetting] =
-    house + [.unsafeFlags(["-Onone", "-assert-config", "Release"], .when(configuration: .release))]
 
 #if arch(arm64)
     let multiarch = "aarch64-linux-gnu"
@@ -135,7 +131,7 @@ let package = Package(
                 "SystemIO", "CLinuxShims",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
                 .product(name: "Yams", package: "Yams"),
-            ], swiftSettings: unoptimized),
+            ], swiftSettings: small),
 
         // The executables: mains of a few lines.
         .executableTarget(
