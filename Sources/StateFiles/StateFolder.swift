@@ -144,9 +144,14 @@ package final class StateFolder {
     private func check(_ isDone: Bool, _ call: String, _ file: String) throws(DiskFailure) {
         guard !isDone else { return }
         let code = errno
-        let isFull = code == ENOSPC || code == EDQUOT
+        let kind: DiskFailure.Kind =
+            switch code {
+            case ENOSPC, EDQUOT: .noSpace
+            case EACCES, EPERM, EMFILE, ENFILE, ENOMEM: .barred
+            default: .failed
+            }
         let error = StateFolderError("\(call)(\(path)/\(file))", code: code)
-        throw DiskFailure(isFull ? .noSpace : .failed, detail: error.description)
+        throw DiskFailure(kind, detail: error.description)
     }
 
     private func list() throws(DiskFailure) -> [DiskFile] {

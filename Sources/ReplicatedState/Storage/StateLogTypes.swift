@@ -138,6 +138,8 @@ package enum StateLogRefusal: Error, Hashable, Sendable, CustomStringConvertible
         case .foreignGroup(let file, let group):
             "what is in its directory belongs to another workload or trust domain, and stays as it is"
                 + " (\(file) is of the group \(group)): move the directory away, or name another MESH_STATE_DIR"
+        case .disk(let failure) where failure.kind == .barred:
+            "\(failure.detail); nothing was changed. If another user restored the files, give them to this one with chown"
         case .disk(let failure): failure.detail
         case .notOpen: "the state is still being read, or was closed"
         case .full: "the disk is full; writes are refused until there is space again"

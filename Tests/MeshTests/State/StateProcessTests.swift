@@ -158,8 +158,9 @@ struct StateProcessTests {
             kill(pid_t(try await process("state_pid", of: replica.running)), SIGKILL)
             try await eventually("the reason") {
                 let status = try await mesh.host("mesh", "status")
-                return !status.isSuccess && status.output.contains("the state can't be saved: log-")
+                return !status.isSuccess && status.output.contains("Permission denied; nothing was changed")
             }
+            #expect(!mesh.sidecarLogs.contains("repair"), "files that are whole must not be given up")
             for file in files { chmod(file, 0o600) }
             try await replica.comes("get key", to: "kept")
             #expect(try await mesh.host("mesh", "status").isSuccess)
