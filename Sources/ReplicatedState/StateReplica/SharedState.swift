@@ -2,7 +2,8 @@
 
 import Primitives
 
-package protocol SharedState: ~Copyable, SendableMetatype {
+/// Requirements that each turn calls are `mutating`: for any other call the shell copies the whole replica.
+package protocol SharedState: SendableMetatype {
     var isServing: Bool { get }
     /// For a log line.
     var summary: String { get }

@@ -23,7 +23,7 @@
 
 import Primitives
 
-package struct StateReplica: ~Copyable {
+package struct StateReplica {
     package enum Effect {
         case perform(DiskJob)
         case send([UInt8], to: InstanceID)

@@ -22,7 +22,7 @@
 
 import Primitives
 
-package struct StrongReplica: ~Copyable {
+package struct StrongReplica {
     package typealias Effect = StateReplica.Effect
 
     package struct Settings: Sendable {

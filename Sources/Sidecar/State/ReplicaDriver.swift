@@ -13,7 +13,7 @@ protocol ReplicaDriving: StateLoopOwner {
 }
 
 /// `@unchecked Sendable`: made and used on the state's thread, apart from the disk's outcomes, which are posted.
-final class ReplicaDriver<Replica: SharedState & ~Copyable>: ReplicaDriving, @unchecked Sendable {
+final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Sendable {
     private let loop: StateLoop
     private let reporter: StateReporter
     private let end: @Sendable () -> Void
@@ -35,7 +35,7 @@ final class ReplicaDriver<Replica: SharedState & ~Copyable>: ReplicaDriving, @un
     /// What the workload's config grants its state, in bytes.
     let memory: Int
 
-    init(_ settings: StateSettings, _ replica: consuming Replica, in around: StateSurroundings) {
+    init(_ settings: StateSettings, _ replica: Replica, in around: StateSurroundings) {
         (loop, reporter, pulse, end) = (around.loop, around.reporter, around.pulse, around.end)
         memory = Int(clamping: settings.configuration.memory)
         self.replica = replica

@@ -22,7 +22,9 @@
 
 import Primitives
 
-package struct StateServer: ~Copyable {
+/// Never to be copied, and yet not `~Copyable`: checking that for structures as large as this one and the replicas takes
+/// the compiler as long as all of its other work on the module.
+package struct StateServer {
     package var keyspace: Keyspace
     package var configuration: StateConfiguration
     /// What the workload's config gives, beyond which no client may set `maxmemory`; 0: any number. In bytes.
