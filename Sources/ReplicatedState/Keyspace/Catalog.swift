@@ -34,7 +34,7 @@ struct Catalog {
         ByteString(prefix + [kind.rawValue] + name.bytes)
     }
 
-    static func holds(_ key: ByteString) -> Bool { key.bytes.first == 0 && key.bytes.starts(with: prefix) }
+    static func holds(_ key: ByteString) -> Bool { key.first == 0 && key.starts(with: prefix) }
 
     /// Nil: a kind of a later release.
     static func entry(_ key: ByteString) -> (kind: Kind, name: ByteString)? {

@@ -60,9 +60,9 @@ extension Keyspace {
     /// - Parameter isNew: false: another value stood there just now.
     @discardableResult
     mutating func add(_ key: ByteString, _ value: Value, isNew: Bool = true) -> Int {
-        let footprint = Footprint.of(key, value, hasReplicas: settings.hasReplicas)
-        grow(by: footprint)
-        let item = Item(value: value, expiry: Item.never, footprint: footprint, touched: now / 1000)
+        var item = Item(value)
+        item.touched = now / 1000
+        grow(by: item.measure(under: key, hasReplicas: settings.hasReplicas))
         let index = databases[selected].items.insert(key, item)
         changed(key)
         if isNew { notify(.new, "new", key) }
@@ -81,14 +81,12 @@ extension Keyspace {
     /// Counts the footprint of the value at `index` again, and returns its key.
     @discardableResult
     mutating func resized(at index: Int) -> ByteString {
-        let old = databases[selected].items[index].value.footprint
         let key = databases[selected].items[index].key
-        let new = Footprint.of(key, value(at: index), hasReplicas: settings.hasReplicas)
-        grow(by: new &- old)
+        let hasReplicas = settings.hasReplicas
+        grow(by: databases[selected].items[index].value.measure(under: key, hasReplicas: hasReplicas))
         if large.isSnapshotRunning, isRecording, value(at: index).pieces / 8 >= large.threshold {
             large.elements += large.threshold
         }
-        databases[selected].items[index].value.footprint = new
         return key
     }
 
@@ -236,6 +234,7 @@ extension Keyspace {
     /// Gives what was recorded for an empty array, which is filled next: so two arrays are enough for all turns.
     mutating func swapMutations(_ empty: inout [Mutation]) {
         swap(&mutations, &empty)
+        mutationPlaces.removeAll(keepingCapacity: mutationPlaces.capacity <= Limits.stateArgumentsKept)
         large.elements = 0
         mutationBytes = 0
         mutationBytesMaximum = Limits.replicatedTurnBytesMaximum
@@ -247,16 +246,16 @@ extension Keyspace {
 
     @inline(__always)
     static func stored(_ key: ByteString, in database: Int) -> ByteString {
-        if database == 0, key.bytes.first != 0 { return key }
-        let isMarked = database == Catalog.database && key.bytes.starts(with: Catalog.marker)
+        if database == 0, key.first != 0 { return key }
+        let isMarked = database == Catalog.database && key.starts(with: Catalog.marker)
         return ByteString([0, isMarked ? Catalog.escape : UInt8(truncatingIfNeeded: database)] + key.bytes)
     }
 
     /// The database and key that a mutation names; nil: no database of ours.
     static func resolve(_ stored: ByteString) -> (database: Int, key: ByteString)? {
-        guard stored.bytes.first == 0 else { return (0, stored) }
+        guard stored.first == 0 else { return (0, stored) }
         guard stored.count >= 2, !Catalog.holds(stored) else { return nil }
-        let database = stored.bytes[1] == Catalog.escape ? Catalog.database : Int(stored.bytes[1])
+        let database = stored[1] == Catalog.escape ? Catalog.database : Int(stored[1])
         return database < Limits.stateDatabases ? (database, ByteString(Array(stored.bytes[2...]))) : nil
     }
 }

@@ -3,10 +3,10 @@
 // The numbers follow from the layouts. `Tests/Benchmarks/collections` compares the sums with the process's size.
 
 enum Footprint {
-    /// The head of a string's buffer, and what the allocator adds.
-    static let string = 48
+    /// What a number of more than six characters takes as a string.
+    static let numberText = 40
     /// A key's entry and bucket.
-    static let key = 62
+    static let key = 46
     /// A collection's object and its first arrays.
     static let collection = 224
     /// A node among the keys that expire.
@@ -17,11 +17,11 @@ enum Footprint {
     /// - Parameter hasReplicas: the store has as strings what the keyspace has as numbers, or unpacked.
     @inline(__always)
     static func of(_ key: ByteString, _ value: Value, hasReplicas: Bool) -> Int {
-        let own = Footprint.key &+ string &+ key.count &+ value.footprint
+        let own = Footprint.key &+ key.allocatedBytes &+ value.footprint
         guard hasReplicas else { return own }
         switch value {
-        case .integer: return own &+ string
-        case .set(let set) where set.isIntset: return own &+ set.count &* string
+        case .integer(let number) where number > 999_999 || number < -99_999: return own &+ numberText
+        case .set(let set) where set.isIntset: return own &+ set.count &* numberText
         case .stream(let stream): return own &+ stream.footprint / 2
         default: return own
         }
@@ -51,7 +51,7 @@ extension Entry.Contents {
 
 extension ReplicatedStore {
     /// Dots, times and sums of all keys, of removed ones too until every replica knows of the removal.
-    var footprint: Int { entries.count * 54 + entryBytes }
+    var footprint: Int { entries.count * 46 + entryBytes }
 }
 
 extension StateServer {

@@ -50,6 +50,9 @@ package struct Keyspace {
 
     /// What commands changed, in order, where somebody wants to know.
     package var mutations: [Mutation] = []
+    /// For the first of them, as far as they set strings: the key's index in its database. An eventual replica's store gets
+    /// the same keys in the same order, and so mostly has them at the same index.
+    var mutationPlaces: ContiguousArray<Int> = []
     /// Roughly the bytes of the values in `mutations`.
     var mutationBytes = 0
     /// Beyond it what is overwritten is dropped.
@@ -81,15 +84,35 @@ package struct Keyspace {
     }
 
     struct Item {
-        var value: Value
+        // In this order the fields take three words.
         /// Milliseconds since 1970; `never`.
-        var expiry: Int64
-        /// What the key adds to the keyspace's footprint.
-        var footprint: Int
-        /// The second of its last use.
-        var touched: Int64
+        var expiry = Item.never
+        var value: Value
+        private var footprintShift: UInt8 = 0
+        private var footprintBits: UInt16 = 0
+        private var second: UInt32 = 0
 
         static let never: Int64 = -1
+
+        init(_ value: Value) { self.value = value }
+
+        /// The second of its last use.
+        var touched: Int64 {
+            get { Int64(second) }
+            set { second = UInt32(clamping: newValue) }
+        }
+
+        /// What the key adds to the keyspace's footprint, to its 16 highest bits.
+        var footprint: Int { Int(footprintBits) &<< Int(footprintShift) }
+
+        /// Counts the footprint again, and returns its growth.
+        mutating func measure(under key: ByteString, hasReplicas: Bool) -> Int {
+            let (before, bytes) = (footprint, Footprint.of(key, value, hasReplicas: hasReplicas))
+            let shift = max(0, Int.bitWidth &- 16 &- bytes.leadingZeroBitCount)
+            footprintShift = UInt8(truncatingIfNeeded: shift)
+            footprintBits = UInt16(truncatingIfNeeded: bytes &>> shift)
+            return footprint &- before
+        }
     }
 
     struct Database {

@@ -13,7 +13,7 @@ struct ExtendedDouble {
 
     /// As `strtold`: no leading space, not a NaN, not out of range. Infinities are numbers.
     init?(_ bytes: ByteString) {
-        let value: Number? = bytes.bytes.withUnsafeBytes { raw in
+        let value: Number? = bytes.withUnsafeBytes { raw in
             guard let text = DecimalText.spelled(raw), let value = Number(text), !value.isNaN else {
                 return nil
             }

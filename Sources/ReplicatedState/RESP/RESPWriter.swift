@@ -41,7 +41,7 @@ package struct RESPWriter {
     mutating func integer(_ value: Int64) { head(UInt8(ascii: ":"), Int(value)) }
 
     mutating func bulk(_ value: ByteString) {
-        value.bytes.withUnsafeBytes { bulk($0) }
+        value.withUnsafeBytes { bulk($0) }
     }
 
     mutating func bulk(_ value: UnsafeRawBufferPointer) {

@@ -166,7 +166,7 @@ package struct RequestParser {
             } else {
                 guard bytes.count - position >= length + 2 else { return .incomplete }
                 let argument = UnsafeRawBufferPointer(rebasing: bytes[position..<(position + length)])
-                arguments.append(arguments.isEmpty ? firstWord(argument) : ByteString(Array(argument)))
+                arguments.append(arguments.isEmpty ? firstWord(argument) : ByteString(argument))
                 position += length + 2
                 looked = position
             }
@@ -187,7 +187,7 @@ package struct RequestParser {
             total &+ count <= requestBytesMaximum
         {
             let argument = UnsafeRawBufferPointer(rebasing: bytes[begin..<(begin &+ count)])
-            arguments.append(arguments.isEmpty ? firstWord(argument) : ByteString(Array(argument)))
+            arguments.append(arguments.isEmpty ? firstWord(argument) : ByteString(argument))
             total &+= count
             start = begin &+ count &+ 2
             left &-= 1
@@ -197,10 +197,8 @@ package struct RequestParser {
     }
 
     private mutating func firstWord(_ argument: UnsafeRawBufferPointer) -> ByteString {
-        let isSame =
-            argument.count == word.count && word.bytes.withUnsafeBytes { ByteString.isSame($0, argument) }
-        if isSame { return word }
-        let found = ByteString(Array(argument))
+        if word.equals(argument) { return word }
+        let found = ByteString(argument)
         // What is longer is no command's name, and isn't kept.
         if argument.count <= 32 { word = found }
         return found

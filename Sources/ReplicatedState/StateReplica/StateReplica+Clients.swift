@@ -20,7 +20,8 @@ extension StateReplica {
     /// The beginning of the turn's delta, where that is plain strings: see `ReplicatedStore.absorb`.
     private static func absorb(_ keyspace: inout Keyspace, into store: inout ReplicatedStore, at now: Now) {
         let count = keyspace.mutations.count
-        store.absorb(&keyspace.mutations, at: now)
+        store.absorb(&keyspace.mutations, likelyAt: keyspace.mutationPlaces, at: now)
+        keyspace.mutationPlaces.removeAll(keepingCapacity: true)
         if keyspace.mutations.isEmpty {
             keyspace.mutationBytes = 0
         } else if keyspace.mutations.count < count {

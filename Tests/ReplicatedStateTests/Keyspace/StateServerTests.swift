@@ -209,6 +209,13 @@ struct StateServerTests {
         #expect(state.call("setnx a 1", client).hasPrefix("-ERR SETNX would"))
         #expect(state.call("swapdb 0 1", client) == "+OK")
         #expect(state.call("info state", client).contains("unsafe_conditional_ops:2"))
+        // Values and members that are spelled like options.
+        #expect(state.call("set a get", client) == "+OK")
+        #expect(state.call("zadd z ch 1 gt 2 nx", client) == ":2")
+        #expect(state.call("geoadd g 1 2 xx", client) == ":1")
+        for line in ["set a get get", "zadd z ch gt 1 m", "geoadd g nx 1 2 m", "expire a 5 nx"] {
+            #expect(state.call(line, client).contains("would be atomic"), "\(line)")
+        }
     }
 
     @Test("a limit holds at its value, and not one past it")

@@ -194,7 +194,7 @@ struct LargeChangeTests {
                 ?? -1
         }
         let (keys, store) = (bytes("used_memory_dataset"), bytes("mem_replication_metadata"))
-        #expect(store > 3_000 * 50 && bytes("used_memory") > keys + store)
+        #expect(store > 3_000 * 40 && bytes("used_memory") > keys + store)
         _ = replica.ask("CONFIG", "SET", "maxmemory", String(keys + store / 2))
         #expect(replica.ask("SET", "other", "1").hasPrefix("-OOM"))
         _ = replica.ask("FLUSHALL")

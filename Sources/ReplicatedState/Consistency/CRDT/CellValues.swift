@@ -8,27 +8,7 @@ extension ByteString: CellValue {
     func precedes(_ other: ByteString) -> Bool? { nil }
     func combine(into hash: inout StableHash) { hash.combine(bytes) }
 
-    /// The integer that the bytes spell as Redis does: no plus, no leading zeros, no blanks.
-    var decimalInteger: Int64? {
-        guard count > 0, count <= 20 else { return nil }
-        let isNegative = bytes[0] == UInt8(ascii: "-")
-        let digits = bytes.dropFirst(isNegative ? 1 : 0)
-        guard let first = digits.first else { return nil }
-        if first == UInt8(ascii: "0") { return bytes.count == 1 ? 0 : nil }
-        var magnitude: Int64 = 0
-        for byte in digits {
-            guard byte >= UInt8(ascii: "0"), byte <= UInt8(ascii: "9") else { return nil }
-            let (tens, over) = magnitude.multipliedReportingOverflow(by: 10)
-            // Counted below zero, where one more number fits.
-            let (next, under) = tens.subtractingReportingOverflow(Int64(byte - UInt8(ascii: "0")))
-            guard !over, !under else { return nil }
-            magnitude = next
-        }
-        if isNegative { return magnitude }
-        return magnitude == .min ? nil : -magnitude
-    }
-
-    init(decimal value: Int64) { self.init(String(value)) }
+    init(decimal value: Int64) { self.init(DecimalText.bytes(of: value)) }
 }
 
 /// A set's member: it is there, and that is all.
@@ -86,7 +66,7 @@ extension Cell<ByteString> {
         if sums.isEmpty { return winner?.value }
         var total: Int128 = 0
         if let winner {
-            guard let integer = winner.value.decimalInteger else { return winner.value }
+            guard let integer = winner.value.integer else { return winner.value }
             total = Int128(integer)
         }
         for sum in sums { total += Int128(Int64(bitPattern: sum.total &- sum.floorTotal)) }

@@ -36,8 +36,7 @@ struct CompactWriter {
 
     mutating func string(_ value: ByteString) {
         unsigned(UInt64(value.count))
-        // As a buffer, since an array would be retained meanwhile.
-        value.bytes.withUnsafeBufferPointer { bytes.append(contentsOf: $0) }
+        value.withUnsafeBytes { bytes.append(contentsOf: $0) }
     }
 }
 
@@ -104,7 +103,11 @@ struct CompactReader {
     }
 
     mutating func string() throws(CompactError) -> ByteString {
-        ByteString(try take(try count(of: "bytes")))
+        let count = try count(of: "bytes")
+        defer { offset += count }
+        return bytes.withUnsafeBytes {
+            ByteString(UnsafeRawBufferPointer(rebasing: $0[offset..<offset + count]))
+        }
     }
 
     func finish() throws(CompactError) {

@@ -3,11 +3,19 @@
 /// Most keys are one string that nobody else writes; these are `plain`. The rest is behind a reference, which
 /// is copied when it is changed while a copy of the store (a snapshot) still holds it.
 struct Entry: Sendable {
-    var plain: Register<ByteString>?
-    private var box: Box?
+    private enum Storage {
+        case nothing
+        case plain(Register<ByteString>)
+        case boxed(Box)
+    }
+
+    private var storage = Storage.nothing
 
     init() {}
-    init(_ register: Register<ByteString>) { plain = register }
+    init(_ register: Register<ByteString>) { storage = .plain(register) }
+
+    var plain: Register<ByteString>? { if case .plain(let register) = storage { register } else { nil } }
+    private var box: Box? { if case .boxed(let box) = storage { box } else { nil } }
 
     /// A key of each type, where replicas gave it several; of those one is shown.
     struct Contents: Sendable {
@@ -41,22 +49,16 @@ struct Entry: Sendable {
     }
 
     mutating func change<Result>(_ body: (inout Contents) -> Result) -> Result {
-        if box == nil {
-            box = Box(contents)
-            plain = nil
-        } else if !isKnownUniquelyReferenced(&box), let old = box {
-            box = Box(old.contents)
-        }
-        guard let box else {
-            var contents = Contents()
-            return body(&contents)
-        }
+        var box = takeBox()
+        if !isKnownUniquelyReferenced(&box) { box = Box(box.contents) }
         let result = body(&box.contents)
-        if let register = box.contents.asPlain {
-            plain = register
-            self.box = nil
-        }
+        storage = box.contents.asPlain.map { .plain($0) } ?? .boxed(box)
         return result
+    }
+
+    private mutating func takeBox() -> Box {
+        defer { storage = .nothing }
+        return box ?? Box(contents)
     }
 
     /// The one is a copy of the other, and neither was changed since; or both are one value that equals.

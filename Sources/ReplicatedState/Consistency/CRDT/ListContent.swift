@@ -162,7 +162,8 @@ extension ListContent {
         let isAtEnd = leaf == leaves.count - 1 && offset == leaves[leaf].count - 1
         let half = isAtEnd ? leaves[leaf].count - 1 : leaves[leaf].count / 2
         leaves.insert(Array(leaves[leaf][half...]), at: leaf + 1)
-        leaves[leaf].removeSubrange(half...)
+        // A copy, since the last insertion has doubled its capacity.
+        leaves[leaf] = Array(leaves[leaf][..<half])
         counts = IndexedCounts(leaves.map(\.count))
     }
 

@@ -63,8 +63,8 @@ extension Operation {
         }
         // Short strings are put together first and appended once.
         let count = 3 + key.count + value.count
-        key.bytes.withUnsafeBytes { key in
-            value.bytes.withUnsafeBytes { value in
+        key.withUnsafeBytes { key in
+            value.withUnsafeBytes { value in
                 withUnsafeTemporaryAllocation(byteCount: count, alignment: 1) { piece in
                     let middle = 2 + key.count
                     piece[0] = head

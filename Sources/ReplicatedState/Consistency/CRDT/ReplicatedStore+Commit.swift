@@ -39,7 +39,11 @@ extension ReplicatedStore {
     /// Begins the next `commit` with the first of these mutations, as far as they are plain strings, and takes
     /// them away: while what a command has touched is still in the processor's cache. Until the commit they are
     /// unseen: nothing tells of them.
-    mutating func absorb(_ mutations: inout [Mutation], at now: Now) {
+    ///
+    /// - Parameter places: guesses at the first keys' indices, each of which saves a lookup where it is right.
+    mutating func absorb(
+        _ mutations: inout [Mutation], likelyAt places: ContiguousArray<Int> = [], at now: Now
+    ) {
         guard case .setString? = mutations.first, corrections.isEmpty else { return }
         if open == nil { open = newDraft(at: now) }
         var count = 0
@@ -48,7 +52,8 @@ extension ReplicatedStore {
             var mutation = Mutation.deleteAll
             swap(&mutation, &mutations[count])
             guard case .setString(let key, let value) = mutation else { break }
-            let place = entries.index(of: key)
+            let guess = count < places.count ? places[count] : Int.max
+            let place = guess < entries.count && entries[guess].key == key ? guess : entries.index(of: key)
             guard isPlain(place), open!.strings.bytes.count + key.count + value.count <= 1 << 20 else {
                 mutations[count] = .setString(key, value)
                 break
@@ -269,7 +274,7 @@ extension ReplicatedStore {
     ) {
         draft.append(key, isFresh: isFresh, value)
         let register = Register(dot: dot, time: draft.time, value: value)
-        if let place { entries[place].value.plain = register } else { entries.insert(key, Entry(register)) }
+        if let place { entries[place].value = Entry(register) } else { entries.insert(key, Entry(register)) }
     }
 
     private mutating func commitExpiry(of key: ByteString, _ draft: inout Draft) {
@@ -308,7 +313,7 @@ extension ReplicatedStore {
         switch mutation {
         case .addToString(_, let amount):
             let cell = contents?.string
-            let sum = (cell?.shown(replicas)?.decimalInteger ?? 0) &+ amount
+            let sum = (cell?.shown(replicas)?.integer ?? 0) &+ amount
             return (
                 .addToString(increment(cell, UInt64(bitPattern: amount))),
                 .setString(key, ByteString(decimal: sum))
@@ -318,7 +323,7 @@ extension ReplicatedStore {
             return (.setField(field, value, resets), nil)
         case .addToField(_, let field, let amount):
             let cell = contents?.hash[field]
-            let sum = (cell?.shown(replicas)?.decimalInteger ?? 0) &+ amount
+            let sum = (cell?.shown(replicas)?.integer ?? 0) &+ amount
             return (
                 .addToField(field, increment(cell, UInt64(bitPattern: amount))),
                 .setField(key, field: field, ByteString(decimal: sum))

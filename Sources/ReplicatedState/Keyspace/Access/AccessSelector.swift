@@ -57,7 +57,7 @@ struct AccessSelector {
 
     mutating func apply(_ rule: ByteString) throws(AccessRuleError) {
         let rest = ByteString(Array(rule.bytes.dropFirst()))
-        switch (rule.lowercased.text, Unicode.Scalar(rule.bytes.first ?? 0)) {
+        switch (rule.lowercased.text, Unicode.Scalar(rule.first ?? 0)) {
         case ("allkeys", _), ("~*", _): keys = [KeyPattern(pattern: "*", reads: true, writes: true)]
         case ("resetkeys", _): keys = []
         case ("allchannels", _), ("&*", _): channels = ["*"]

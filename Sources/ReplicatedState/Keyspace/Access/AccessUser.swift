@@ -35,7 +35,7 @@ struct AccessUser {
     init(stored rules: [ByteString]) {
         for rule in rules {
             do { try apply(rule) } catch {
-                if case .unknown = error, rule.bytes.first != UInt8(ascii: "(") { continue }
+                if case .unknown = error, rule.first != UInt8(ascii: "(") { continue }
                 self = AccessUser()
                 return
             }
@@ -47,7 +47,7 @@ struct AccessUser {
         var words = words
         while let first = words.popFirst() {
             var rule = first
-            while rule.bytes.first == UInt8(ascii: "("), rule.bytes.last != UInt8(ascii: ")") {
+            while rule.first == UInt8(ascii: "("), rule.bytes.last != UInt8(ascii: ")") {
                 guard let next = words.popFirst() else {
                     throw CommandError("Unmatched parenthesis in acl selector starting at '", first, "'.")
                 }
@@ -61,7 +61,7 @@ struct AccessUser {
 
     private mutating func apply(_ rule: ByteString) throws(AccessRuleError) {
         let rest = Array(rule.bytes.dropFirst())
-        switch (rule.lowercased.text, Unicode.Scalar(rule.bytes.first ?? 0)) {
+        switch (rule.lowercased.text, Unicode.Scalar(rule.first ?? 0)) {
         case ("", _): break
         case ("on", _): isOn = true
         case ("off", _): isOn = false

@@ -21,7 +21,7 @@ extension Keyspace {
         guard let string = try stringToRead(arguments[1]), place >> 3 < string.count else {
             return reply.integer(0)
         }
-        reply.integer(string.bytes[place >> 3] & Keyspace.mask(place) == 0 ? 0 : 1)
+        reply.integer(string[place >> 3] & Keyspace.mask(place) == 0 ? 0 : 1)
     }
 
     private static func mask(_ place: Int) -> UInt8 { 0x80 >> UInt8(truncatingIfNeeded: place & 7) }
@@ -29,7 +29,7 @@ extension Keyspace {
     /// Where a bit stands. `width`: of a field, whose number `#n` counts fields.
     func bitOffset(_ index: Int, width: Int64 = 0) throws(CommandError) -> Int {
         let refusal = CommandError("bit offset is not an integer or out of range")
-        let isField = width > 0 && arguments[index].bytes.first == UInt8(ascii: "#")
+        let isField = width > 0 && arguments[index].first == UInt8(ascii: "#")
         let word = isField ? ByteString(Array(arguments[index].bytes.dropFirst())) : arguments[index]
         guard var offset = word.integer else { throw refusal }
         if isField { offset = offset &* width }

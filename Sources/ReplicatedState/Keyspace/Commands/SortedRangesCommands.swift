@@ -12,13 +12,13 @@ struct ScoreBounds {
     }
 
     private static func bound(_ text: ByteString) -> (Double, Bool)? {
-        let isOpen = text.bytes.first == UInt8(ascii: "(")
+        let isOpen = text.first == UInt8(ascii: "(")
         let digits = isOpen ? ByteString(Array(text.bytes.dropFirst())) : text
         // Nothing is zero to C's strtod.
         if digits.count == 0 { return (0, isOpen) }
         // Unlike a score, a bound may overflow.
         if let value = digits.double { return (value, isOpen) }
-        guard let value = digits.bytes.withUnsafeBytes({ DecimalText.spelled($0).flatMap { Double($0) } }),
+        guard let value = digits.withUnsafeBytes({ DecimalText.spelled($0).flatMap { Double($0) } }),
             !value.isNaN
         else { return nil }
         return (value, isOpen)

@@ -316,7 +316,7 @@ extension Keyspace {
     /// An end of XRANGE: an id, one that is left out, or one of the two ends of all.
     func bound(_ place: Int, isStart: Bool) throws(CommandError) -> EntryID {
         let text = arguments[place]
-        guard text.bytes.first == UInt8(ascii: "(") else {
+        guard text.first == UInt8(ascii: "(") else {
             return try Keyspace.streamID(text, sequence: isStart ? 0 : .max, knowsEnds: true)
         }
         let id = try Keyspace.streamID(

@@ -70,7 +70,7 @@ extension Keyspace {
         let first = max(start < 0 ? start &+ count : start, 0)
         let last = min(max(end < 0 ? end &+ count : end, 0), count - 1)
         guard first <= last else { return reply.bulk(ByteString.empty) }
-        string.bytes.withUnsafeBytes {
+        string.withUnsafeBytes {
             reply.bulk(UnsafeRawBufferPointer(rebasing: $0[Int(first)...Int(last)]))
         }
     }

@@ -62,6 +62,7 @@ extension Keyspace {
         guard let existing else {
             record(.setString(stored(key), bytes))
             let index = add(key, Value(string: bytes))
+            noteMutationPlace(index)
             notify(.string, "set", key)
             return index
         }
@@ -76,6 +77,7 @@ extension Keyspace {
             noteReady(key)
         }
         record(.setString(stored, bytes))
+        noteMutationPlace(existing)
         changed(key)
         notify(.string, "set", key)
         if old.expiry != Item.never {
@@ -87,6 +89,10 @@ extension Keyspace {
             }
         }
         return existing
+    }
+
+    private mutating func noteMutationPlace(_ index: Int) {
+        if mutationPlaces.count &+ 1 == mutations.count { mutationPlaces.append(index) }
     }
 
     mutating func setNew() throws(CommandError) {
@@ -216,9 +222,7 @@ extension HashTable.Entry where Value == Keyspace.Item {
         let otherKind = value.value.kind == .string ? nil : value.value
         value.value = ReplicatedState.Value(string: bytes)
         value.touched = now / 1000
-        let footprint = Footprint.of(key, value.value, hasReplicas: hasReplicas)
-        let growth = footprint &- value.footprint
-        value.footprint = footprint
+        let growth = value.measure(under: key, hasReplicas: hasReplicas)
         return (key, otherKind, value.expiry, growth)
     }
 }

@@ -7,7 +7,7 @@ struct ScriptHeader {
     var runsWithoutMemory = false
 
     init(_ script: ByteString) throws(CommandError) {
-        guard script.bytes.starts(with: Array("#!".utf8)) else { return }
+        guard script.starts(with: Array("#!".utf8)) else { return }
         guard let end = script.bytes.firstIndex(of: UInt8(ascii: "\n")) else {
             throw CommandError("Invalid script shebang")
         }
@@ -17,7 +17,7 @@ struct ScriptHeader {
         }
         isAbsent = false
         for word in words.dropFirst() {
-            guard word.bytes.starts(with: Array("flags=".utf8)) else {
+            guard word.starts(with: Array("flags=".utf8)) else {
                 throw CommandError("Unknown lua shebang option: ", word)
             }
             try take(flags: word.bytes.dropFirst(6))

@@ -31,7 +31,7 @@ struct ScriptLibrary {
 
     /// The name in a library's first line: `#!lua name=mine`.
     static func name(of code: ByteString) throws(CommandError) -> ByteString {
-        guard code.bytes.starts(with: "#!".utf8) else { throw CommandError("Missing library metadata") }
+        guard code.starts(with: "#!".utf8) else { throw CommandError("Missing library metadata") }
         guard let end = code.bytes.firstIndex(of: 10) else { throw CommandError("Invalid library metadata") }
         let words = code.bytes[..<end].split { $0 == 32 || 9...13 ~= $0 }
         var name: [UInt8]?

@@ -13,7 +13,7 @@ enum Shard {
 
     /// Nil: it is an ordinary channel.
     static func name(of channel: ByteString) -> ByteString? {
-        channel.bytes.starts(with: marker) ? ByteString(Array(channel.bytes[marker.count...])) : nil
+        channel.starts(with: marker) ? ByteString(Array(channel.bytes[marker.count...])) : nil
     }
 }
 

@@ -176,7 +176,7 @@ extension StateServer {
         endTransaction(current)
         let prefix = Array("ERR ".utf8)
         let reason =
-            error.text.bytes.starts(with: prefix) ? error.text.bytes.dropFirst(4) : error.text.bytes[...]
+            error.text.starts(with: prefix) ? error.text.bytes.dropFirst(4) : error.text.bytes[...]
         let text = Array("EXECABORT Transaction discarded because of: ".utf8) + reason
         noteRejection(ByteString(text))
         keyspace.reply.error(ByteString(text))
@@ -332,9 +332,13 @@ extension Command {
         case .never: return false
         case .always: return true
         case .withWords(let words):
-            var place = 2
+            // A value or a member may be spelled like an option. Options stand before the first score, or behind the
+            // words that every call has.
+            let hasScores = group == .sortedSet || group == .geo
+            var place = hasScores ? 2 : abs(arity)
             while place < arguments.count {
                 for word in words where arguments[place].isWord(word) { return true }
+                if hasScores, !arguments[place].isWord("ch"), !arguments[place].isWord("incr") { break }
                 place += 1
             }
             return false

@@ -233,7 +233,7 @@ extension StateServer {
     /// Those in broadcasting mode get all keys of a command in one message for each prefix, as in Redis.
     private mutating func tell(_ id: ClientID, of key: ByteString) {
         if let options = clients[id]?.tracking, options.isBroadcast {
-            let prefix = options.prefixes.first { key.bytes.starts(with: $0.bytes) } ?? .empty
+            let prefix = options.prefixes.first { key.starts(with: $0.bytes) } ?? .empty
             if let place = broadcasts[id]?[prefix] {
                 if invalidations[place].keys?.last != key { invalidations[place].keys?.append(key) }
                 return

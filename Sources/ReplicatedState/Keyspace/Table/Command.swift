@@ -57,7 +57,7 @@ final class Command: Sendable {
     /// `eventual` such a command is atomic on its own replica only.
     enum Condition: Sendable {
         case never, always
-        /// With one of these words among its arguments.
+        /// With one of these words among its options.
         case withWords([StaticString])
     }
 

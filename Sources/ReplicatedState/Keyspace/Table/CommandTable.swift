@@ -38,10 +38,11 @@ struct CommandTable: Sendable {
     /// The place of the command of this name, in whatever case.
     func index(of name: ByteString) -> Int? {
         guard name.count <= 32 else { return nil }
-        var slot = CommandTable.slot(name.bytes)
+        let name = name.bytes
+        var slot = CommandTable.slot(name)
         while slots[slot] >= 0 {
             let index = Int(slots[slot])
-            if CommandTable.isEqual(name.bytes, commands[index].name) { return index }
+            if CommandTable.isEqual(name, commands[index].name) { return index }
             slot = (slot + 1) & 1023
         }
         return nil

@@ -5,7 +5,7 @@ struct SeededHash: Sendable {
 
     @inline(__always)
     func callAsFunction(_ key: ByteString) -> UInt32 {
-        key.bytes.withUnsafeBytes { bytes in
+        key.withUnsafeBytes { bytes in
             let hash = hash(bytes)
             return UInt32(truncatingIfNeeded: hash ^ hash >> 32)
         }

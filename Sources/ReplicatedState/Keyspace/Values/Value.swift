@@ -75,12 +75,12 @@ enum Value {
     var footprint: Int {
         switch self {
         case .integer: 0
-        case .text(let text), .raw(let text): text.count &+ Footprint.string
-        case .list(let list): Footprint.collection &+ list.ring.elementBytes &+ list.ring.count &* 56
+        case .text(let text), .raw(let text): text.allocatedBytes
+        case .list(let list): Footprint.collection &+ list.ring.elementBytes &+ list.ring.count &* 44
         case .hash(let hash):
-            Footprint.collection &+ hash.table.keyBytes &+ hash.valueBytes &+ hash.table.count &* 126
+            Footprint.collection &+ hash.table.keyBytes &+ hash.valueBytes &+ hash.table.count &* 80
         case .set(let set): Footprint.collection &+ set.footprint
-        case .sorted(let sorted): 2 &* Footprint.collection &+ sorted.table.keyBytes &+ sorted.count &* 110
+        case .sorted(let sorted): 2 &* Footprint.collection &+ sorted.table.keyBytes &+ sorted.count &* 96
         case .stream(let stream): stream.footprint
         }
     }
@@ -175,7 +175,7 @@ final class SetObject {
 
     var isIntset: Bool { integers != nil }
     var count: Int { integers?.count ?? table.count }
-    var footprint: Int { integers.map { $0.count * 8 } ?? (table.keyBytes &+ table.count &* 70) }
+    var footprint: Int { integers.map { $0.count * 8 } ?? (table.keyBytes &+ table.count &* 56) }
 
     func contains(_ member: ByteString) -> Bool {
         guard let integers else { return table.index(of: member) != nil }
@@ -348,25 +348,27 @@ package struct KeyspaceSettings: Sendable {
 
 extension ByteString {
     /// The number whose decimal form this is.
-    var integer: Int64? { bytes.withUnsafeBytes { DecimalText.integer($0) } }
+    var integer: Int64? { withUnsafeBytes { DecimalText.integer($0) } }
     /// The score that this spells.
-    var double: Double? { bytes.withUnsafeBytes { DecimalText.double($0) } }
+    var double: Double? { withUnsafeBytes { DecimalText.double($0) } }
     /// For people: bytes that aren't UTF-8 are replaced.
-    var text: String { String(decoding: bytes, as: UTF8.self) }
+    var text: String { withUnsafeBytes { String(decoding: $0, as: UTF8.self) } }
 
     /// Compares with an ASCII word in small letters, whatever the case.
     func isWord(_ word: StaticString) -> Bool {
-        guard bytes.count == word.utf8CodeUnitCount else { return false }
+        guard count == word.utf8CodeUnitCount else { return false }
         let other = UnsafeBufferPointer(start: word.utf8Start, count: word.utf8CodeUnitCount)
-        for (index, unit) in other.enumerated() where ByteString.lowercased(bytes[index]) != unit {
-            return false
+        return withUnsafeBytes { bytes in
+            for index in 0..<other.count where ByteString.lowercased(bytes[index]) != other[index] {
+                return false
+            }
+            return true
         }
-        return true
     }
 
     @inline(__always)
     static func lowercased(_ byte: UInt8) -> UInt8 { byte.lowercased }
 
     var lowercased: ByteString { ByteString(bytes.map(ByteString.lowercased)) }
-    static var empty: ByteString { ByteString([]) }
+    static var empty: ByteString { ByteString(UnsafeRawBufferPointer(start: nil, count: 0)) }
 }
