@@ -292,10 +292,11 @@ final class StateLoop: @unchecked Sendable {
     }
 
     private func read(_ connection: Connection) {
+        // Most clients send nothing before their answer, so the epoll is only changed for those that do.
+        guard owner?.wantsInput(from: connection.client) == true else { return want(connection) }
         let count = Glibc.read(connection.descriptor, buffer.baseAddress!, buffer.count)
         if count > 0 {
             owner?.received(UnsafeRawBufferPointer(rebasing: buffer[..<count]), from: connection.client)
-            if owner?.wantsInput(from: connection.client) == false { want(connection) }
         } else if count == 0 || (errno != EAGAIN && errno != EINTR) {
             drop(connection)
         }
