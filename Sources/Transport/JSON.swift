@@ -76,15 +76,7 @@ package struct JSONWriter: Sendable {
     /// Bytes in lower-case hexadecimal, or null.
     package mutating func member(_ key: StaticString, hex: [UInt8]?) {
         name(key)
-        guard let hex else { return null() }
-        separate()
-        bytes.append(UInt8(ascii: "\""))
-        for byte in hex {
-            bytes.append(Hex.digit(byte >> 4))
-            bytes.append(Hex.digit(byte & 15))
-        }
-        bytes.append(UInt8(ascii: "\""))
-        needsComma = true
+        if let hex { value(hex: hex) } else { null() }
     }
 
     package mutating func member(_ key: StaticString, strings: some Sequence<String>) {
@@ -94,11 +86,12 @@ package struct JSONWriter: Sendable {
 
     /// - Parameter key: needs no escapes.
     private mutating func name(_ key: StaticString) {
-        separate()
-        bytes.append(UInt8(ascii: "\""))
-        key.withUTF8Buffer { bytes.append(contentsOf: $0) }
-        bytes.append(UInt8(ascii: "\""))
-        bytes.append(UInt8(ascii: ":"))
+        append(atMost: key.utf8CodeUnitCount + 3) { text in
+            let end = key.utf8CodeUnitCount &+ 1
+            (text + 1).update(from: key.utf8Start, count: end &- 1)
+            (text[0], text[end], text[end &+ 1]) = (JSONWriter.mark, JSONWriter.mark, UInt8(ascii: ":"))
+            return end &+ 2
+        }
     }
 
     // MARK: Values
@@ -109,8 +102,34 @@ package struct JSONWriter: Sendable {
         needsComma = true
     }
 
+    package mutating func value(hex: [UInt8]) {
+        append(atMost: 2 * hex.count + 2) { text in
+            var end = 1
+            for byte in hex {
+                (text[end], text[end &+ 1]) = (Hex.digit(byte >> 4), Hex.digit(byte & 15))
+                end &+= 2
+            }
+            (text[0], text[end]) = (JSONWriter.mark, JSONWriter.mark)
+            return end &+ 1
+        }
+        needsComma = true
+    }
+
     package mutating func value(_ number: some BinaryInteger) {
         literal(String(number))
+    }
+
+    /// The type of most numbers of a flow's record, which so need no generic code.
+    package mutating func member(_ key: StaticString, _ value: UInt64) {
+        name(key)
+        append(atMost: 20) { text in
+            var (count, rest) = (1, value / 10)
+            while rest > 0 { (count, rest) = (count &+ 1, rest / 10) }
+            rest = value
+            for place in (0..<count).reversed() { (text[place], rest) = (48 &+ UInt8(rest % 10), rest / 10) }
+            return count
+        }
+        needsComma = true
     }
 
     package mutating func value(_ truth: Bool) {
@@ -125,6 +144,20 @@ package struct JSONWriter: Sendable {
         separate()
         bytes += text.utf8
         needsComma = true
+    }
+
+    private static var mark: UInt8 { UInt8(ascii: "\"") }
+
+    /// Appends a comma if one is due, and what `write` puts together, in one step. `write` returns its length.
+    @inline(__always)
+    private mutating func append(atMost count: Int, _ write: (UnsafeMutablePointer<UInt8>) -> Int) {
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: count + 1) { room in
+            guard let start = room.baseAddress else { return }
+            let comma = needsComma ? 1 : 0
+            start[0] = UInt8(ascii: ",")
+            bytes.append(contentsOf: UnsafeBufferPointer(start: start, count: comma &+ write(start + comma)))
+        }
+        needsComma = false
     }
 
     private mutating func separate() {

@@ -33,5 +33,21 @@ struct JSONTests {
         json.array([UInt64.max, 0]) { $0.value($1) }
         json.value(Int64.min)
         #expect(json.text == "[18446744073709551615,0],-9223372036854775808")
+        for number: UInt64 in [0, 9, 10, 99, 100, 1 << 63, .max] {
+            var json = JSONWriter()
+            json.object { $0.member("n", number) }
+            #expect(json.text == #"{"n":\#(number)}"#)
+        }
+    }
+
+    @Test("bytes are hexadecimal, however many")
+    func hex() {
+        var json = JSONWriter()
+        json.object { json in
+            json.member("a", hex: [0, 0x9F])
+            json.member("b", hex: nil)
+            json.member("c", array: [[], [UInt8](repeating: 0xAB, count: 5_000)]) { $0.value(hex: $1) }
+        }
+        #expect(json.text == #"{"a":"009f","b":null,"c":["","\#(String(repeating: "ab", count: 5_000))"]}"#)
     }
 }

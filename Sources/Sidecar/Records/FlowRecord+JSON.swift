@@ -10,7 +10,7 @@ extension FlowRecord {
         json.member("flow_id", hex: flow?.bytes)
         json.member("direction", direction.rawValue)
         json.member("protocol", port.protocol.description)
-        json.member("port", port.port)
+        json.member("port", UInt64(port.port))
         json.member("src") { source.write(to: &$0) }
         // A name outside the mesh has no address yet, and stands for one.
         let name = destination.identity.isEmpty ? attempt?.name : nil

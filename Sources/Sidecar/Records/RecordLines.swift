@@ -93,7 +93,7 @@ struct RecordLines {
             line.member("mark", statement.mark.rawValue)
             line.member("instance", hex: statement.instance.bytes)
             line.member("incarnation", statement.incarnation)
-            line.member("certificates", strings: certificates.map(\.hex))
+            line.member("certificates", array: certificates) { $0.value(hex: $1) }
             line.member("signature", hex: signature)
         }
         signatures += 1

@@ -205,7 +205,7 @@ final class RecordWriter: @unchecked Sendable {
             newCredential = nil
         }
         let taken = backlog.take()
-        batch += taken.records
+        if batch.isEmpty { batch = taken.records } else { batch += taken.records }
         gap = taken.gap
         return isClosing
     }

@@ -1,8 +1,22 @@
 // The names that core and shell give to what both of them hold.
 
+/// A number that this sidecar has counted itself. Nobody else can choose such numbers to collide, so dictionaries, in which each
+/// flow is looked up again and again, need no SipHash for them.
+package protocol CountedName: Hashable, Sendable {
+    var number: UInt64 { get }
+}
+
+extension CountedName {
+    /// The requirement of `Hashable` that dictionaries call.
+    package func _rawHashValue(seed: Int) -> Int {
+        let mixed = (number ^ UInt64(truncatingIfNeeded: seed)) &* 0x9E37_79B9_7F4A_7C15
+        return Int(truncatingIfNeeded: mixed ^ mixed >> 32)
+    }
+}
+
 /// A connection to or from a peer's sidecar. The core numbers those it dials, from 1; the shell numbers
 /// those it accepts, from `LinkID.firstAccepted`.
-package struct LinkID: Hashable, Comparable, Sendable {
+package struct LinkID: CountedName, Comparable {
     package let number: UInt64
     package init(number: UInt64) { self.number = number }
     package static let firstAccepted = LinkID(number: 1 << 32)
@@ -11,7 +25,7 @@ package struct LinkID: Hashable, Comparable, Sendable {
 
 /// A connection or UDP association of the workload, inside one sidecar. The shell numbers them from 1,
 /// in both directions, and never uses a number twice.
-package struct FlowHandle: Hashable, Comparable, Sendable {
+package struct FlowHandle: CountedName, Comparable {
     package let number: UInt64
     package init(number: UInt64) { self.number = number }
     package static func < (left: FlowHandle, right: FlowHandle) -> Bool { left.number < right.number }
@@ -80,10 +94,25 @@ package struct IPAddress: Hashable, Sendable, CustomStringConvertible {
     }
 
     package var description: String {
-        if let number = v4 {
-            return "\(number >> 24).\(number >> 16 & 0xFF).\(number >> 8 & 0xFF).\(number & 0xFF)"
+        v4.map { IPAddress.text(ofIPv4: $0, port: nil) } ?? textOfIPv6
+    }
+
+    /// Without interpolation, which is slow for numbers: every record of a flow has two of these.
+    fileprivate static func text(ofIPv4 number: UInt32, port: UInt16?) -> String {
+        String(unsafeUninitializedCapacity: port == nil ? 15 : 21) { text in
+            var count = 0
+            func add(_ value: UInt32, behind mark: Unicode.Scalar) {
+                if count > 0 { (text[count], count) = (UInt8(ascii: mark), count + 1) }
+                var unit: UInt32 = 1
+                while unit * 10 <= value { unit *= 10 }
+                while unit > 0 {
+                    (text[count], count, unit) = (48 + UInt8(value / unit % 10), count + 1, unit / 10)
+                }
+            }
+            for place: UInt32 in 0..<4 { add(number >> (24 - 8 * place) & 0xFF, behind: ".") }
+            if let port { add(UInt32(port), behind: ":") }
+            return count
         }
-        return textOfIPv6
     }
 
     /// RFC 5952: the longest run of zeros, of two groups at least, is written as `::`.
@@ -119,6 +148,6 @@ package struct Endpoint: Hashable, Sendable, CustomStringConvertible {
     }
 
     package var description: String {
-        address.isIPv4 ? "\(address):\(port)" : "[\(address)]:\(port)"
+        address.v4.map { IPAddress.text(ofIPv4: $0, port: port) } ?? "[\(address)]:\(port)"
     }
 }

@@ -151,7 +151,8 @@ extension SidecarCore {
         }
         let isComplete = callee.isSettled || !isExpecting(callee)
         if let best, isComplete || (best.welcome == .open && splits[flow.workload] == nil) {
-            return start(id, on: best.welcome == .open ? choose(for: id) ?? best.link : best.link)
+            let hasChoice = best.welcome == .open && callee.sessions.count > 1
+            return start(id, on: hasChoice ? choose(for: id) ?? best.link : best.link)
         }
         if best == nil, let refusal = flow.refusal, !isExpecting(callee),
             !callee.sessions.isEmpty || callee.providers.isEmpty

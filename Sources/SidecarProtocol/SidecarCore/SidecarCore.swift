@@ -155,6 +155,20 @@ package struct SidecarCore {
         case question(WorkloadName)
         case word(LinkID)
         case successor(WorkloadName)
+
+        /// Each flow sets and removes its three timers; see `CountedName`.
+        func _rawHashValue(seed: Int) -> Int {
+            switch self {
+            case .wait(let flow): return flow._rawHashValue(seed: seed)
+            case .minute(let flow): return flow._rawHashValue(seed: seed ^ 1 << 30)
+            case .answer(let flow): return flow._rawHashValue(seed: seed ^ 1 << 29)
+            default:
+                var hasher = Hasher()
+                hasher.combine(seed)
+                hash(into: &hasher)
+                return hasher.finalize()
+            }
+        }
     }
 
     /// - Parameters:

@@ -19,6 +19,14 @@ struct IPAddressTests {
         #expect(IPAddress(address.bytes) == address)
     }
 
+    @Test("an endpoint of IPv4 is written with numbers of every length")
+    func endpoints() {
+        #expect(Endpoint(IPAddress(v4: 0), 0).description == "0.0.0.0:0")
+        #expect(Endpoint(IPAddress(v4: 0x0A64_0963), 1_000).description == "10.100.9.99:1000")
+        #expect(Endpoint(IPAddress(v4: .max), .max).description == "255.255.255.255:65535")
+        #expect(IPAddress(v4: .max).description == "255.255.255.255")
+    }
+
     @Test("IPv4 keeps its number, bytes and text")
     func v4() throws {
         let address = IPAddress(v4: 0xC612_0102)
