@@ -133,7 +133,10 @@ final class Runner {
             hostAgent.tend(own, placing, launch, at: Runner.now())
             if isEnding || isClosing && !keeper.kept.values.contains(where: \.phase.isEnding) { return }
             if isIdle(at: Runner.now()) { return }
-            let count = mesh_epoll_wait(epoll, &tokens, 64, timeout())
+            let patience = timeout()
+            // A timer's work maps megabytes of code again, which a long wait doesn't need.
+            if isLean, patience < 0 || patience > 5_000 { mesh_release_start_memory() }
+            let count = mesh_epoll_wait(epoll, &tokens, 64, patience)
             if count == 0, !isLean { mesh_release_start_memory() }
             isLean = count == 0
             for token in tokens.prefix(Int(max(0, count))) { take(token) }
