@@ -59,6 +59,7 @@ struct Ending {
         while true {
             let child = waitpid(-1, &status, WNOHANG | Int32(bitPattern: UInt32(__WALL)))
             if child > 0 {
+                _ = supervisor.sidecar.children.reaped(child)
                 // What the workload said last leaves by the stack, as long as its sidecar lives.
                 if child == supervisor.sidecar.processID { supervisor.sidecar.children.end(nil) }
                 continue

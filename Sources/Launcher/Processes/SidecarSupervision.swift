@@ -50,7 +50,7 @@ struct SidecarSupervision {
     let userNamespace: Int32
     private var network: (message: SidecarNetwork, descriptors: [Int32])?
     private var workload: pid_t?
-    private(set) var children = SidecarChildren()
+    var children = SidecarChildren()
     /// Gateways that have handed over, with the launcher's ends of their sockets.
     private var predecessors: [pid_t: Int32] = [:]
     /// Nil while the sidecar has the launch's own id.
