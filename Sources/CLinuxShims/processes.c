@@ -6,6 +6,7 @@
 #include <link.h>
 #include <linux/capability.h>
 #include <malloc.h>
+#include <sched.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
@@ -14,6 +15,19 @@
 #include <unistd.h>
 
 pid_t mesh_fork(void) { return fork(); }
+
+void mesh_keep_off_own_processor(pid_t process) {
+    cpu_set_t allowed;
+    int own = sched_getcpu();
+    if (own < 0 || sched_getaffinity(0, sizeof allowed, &allowed) != 0) return;
+    CPU_CLR(own, &allowed);
+    if (CPU_COUNT(&allowed) > 0) sched_setaffinity(process, sizeof allowed, &allowed);
+}
+
+void mesh_allow_processors_of(pid_t process) {
+    cpu_set_t allowed;
+    if (sched_getaffinity(process, sizeof allowed, &allowed) == 0) sched_setaffinity(0, sizeof allowed, &allowed);
+}
 
 int mesh_set_parent_death_signal(int signal) { return prctl(PR_SET_PDEATHSIG, signal, 0, 0, 0); }
 

@@ -52,6 +52,12 @@ int mesh_read_signal(int descriptor, struct mesh_signal *signal);
 /// sigqueue(3), whose union argument Swift can't build.
 int mesh_queue_signal(pid_t process, int signal, long value);
 
+/// Restricts a process to the caller's processors, without the one that the caller runs on, if there are others.
+void mesh_keep_off_own_processor(pid_t process);
+
+/// Lets the caller run on the processors that this process may use.
+void mesh_allow_processors_of(pid_t process);
+
 /// execvpe(3), which is outside glibc's module map; returns only to fail.
 int mesh_execute(const char *file, char *const *arguments, char *const *environment);
 

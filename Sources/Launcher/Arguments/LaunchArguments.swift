@@ -68,6 +68,8 @@ package struct LaunchArguments: Equatable, Sendable {
                 throw LaunchFailure("\(name) takes no value", fix: "write \(name) alone")
             }
             set(&self)
+        } else if name == "--config" {
+            configurationFile = try value(of: name, parts, &rest)
         } else if let key = ConfigurationKey.all.first(where: { $0.flag?.name == name }) {
             let value = try value(of: name, parts, &rest)
             do throws(ConfigurationError) {
@@ -75,8 +77,6 @@ package struct LaunchArguments: Equatable, Sendable {
             } catch {
                 throw LaunchFailure("\(name): \(error.what)", fix: error.fix)
             }
-        } else if name == "--config" {
-            configurationFile = try value(of: name, parts, &rest)
         } else {
             throw LaunchFailure("there is no option \(name)", fix: LaunchArguments.advice(on: name))
         }

@@ -49,6 +49,7 @@ struct FirstSidecar {
             close(gate)
             // An exec without maps would take the capabilities away.
             guard case .packet = Packet.receive(from: theirGate) else { _exit(ExitCode.ownFailure) }
+            mesh_allow_processors_of(getppid())
             seed.become()
         }
         close(theirs)
@@ -62,10 +63,9 @@ struct FirstSidecar {
             throw error
         }
         (processID, self.control) = (child, control)
+        // In a virtual machine the scheduler wakes it on this processor, although another is idle.
+        mesh_keep_off_own_processor(child)
         Packet.send([0], to: gate)
-        // Until it is executed, which closes its end: a new process otherwise begins behind this one, on its processor,
-        // and executing moves it to an idle one.
-        _ = Packet.receive(from: gate)
     }
 
     func end() { FirstSidecar.end(processID) }

@@ -36,6 +36,22 @@ struct AsOnHostTests {
     }
 
     @Test(
+        "the program and its sidecar may use every processor that the caller may", arguments: Setting.onVeth)
+    func processors(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            func allowed(_ process: Int) -> Substring? {
+                ProcessFile.read("/proc/\(process)/status").split(separator: "\n")
+                    .first { $0.hasPrefix("Cpus_allowed_list") }
+            }
+            let job = try mesh.launch("job", command: ["sleep", "600"])
+            try await job.isReady()
+            let own = try #require(allowed(Int(getpid())))
+            let family = Processes.descendants(of: Int(job.process.pid)).compactMap(allowed)
+            #expect(family.count >= 3 && family.allSatisfy { $0 == own }, "\(family)")
+        }
+    }
+
+    @Test(
         "root's program locks memory beyond the soft limit, and a user's doesn't", arguments: Setting.onVeth)
     func lockedMemory(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
