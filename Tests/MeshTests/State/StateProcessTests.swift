@@ -93,6 +93,48 @@ struct StateProcessTests {
         }
     }
 
+    @Test("a client's cache hears of each key that it has read at a strong state", arguments: Setting.one)
+    func cachedReads(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            let program = try mesh.python("cache", StateProcessTests.cache)
+            let outcome = try await mesh.launch(
+                "app", options: ["--consistency", "strong"], command: program
+            )
+            .outcome()
+            #expect(
+                outcome.line == "alone pipeline transaction script opted-in beside-opted-out", "\(outcome)")
+        }
+    }
+
+    /// Reads a key in each way, has another client change it, and prints the keys that were invalidated behind their value.
+    private static let cache = """
+        import socket
+        def ask(connection, *lines):
+            said = b""
+            for line, end in (("\\r\\n".join(lines), b""), ("ECHO end", b"end\\r\\n")):
+                connection.sendall(line.encode() + b"\\r\\n")
+                while not said.endswith(end): said += connection.recv(65536)
+            return said.decode()
+        def connect(): return socket.create_connection(("state.mesh", 6379), 60)
+        writer, heard = connect(), []
+        for key, option, lines in (
+            ("alone", "", ["GET %s"]), ("pipeline", "", ["SET other 1", "GET %s"]),
+            ("transaction", "", ["MULTI", "SET other 1", "GET %s", "EXEC"]),
+            ("script", "", ["EVAL 'return redis.call([[get]], KEYS[1])' 1 %s"]),
+            ("opted-in", "OPTIN", ["CLIENT CACHING yes", "GET %s"]),
+            ("opted-out", "OPTOUT", ["CLIENT CACHING no", "GET %s"]),
+            ("beside-opted-out", "OPTOUT", ["CLIENT CACHING no", "GET other", "GET %s"]),
+        ):
+            reader = connect()
+            ask(writer, f"SET {key} cached")
+            ask(reader, "HELLO 3", "CLIENT TRACKING on " + option)
+            said = ask(reader, *[line.replace("%s", key) for line in lines])
+            ask(writer, f"SET {key} changed")
+            behind = (said + ask(reader, "PING")).split("cached", 1)[1]
+            if "invalidate" in behind and key in behind: heard.append(key)
+        print(*heard)
+        """
+
     @Test("a stop keeps the writes that were answered during a large change", arguments: Setting.one)
     func stopsAfterLargeChange(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in

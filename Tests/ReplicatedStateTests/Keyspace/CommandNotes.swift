@@ -13,6 +13,8 @@ enum CommandNotes {
         "- `CLIENT TRACKING` is there with all its options, for caches on the client's side. A client is told of what other",
         "  replicas change too, and of keys that expire. A million names of keys are remembered, and no more than an eighth",
         "  of `memory` holds; one that has to leave is told as if it had changed.",
+        "- In a strong state `NOLOOP` has no effect, and a read that the leader runs is invalidated right behind its reply:",
+        "  one in a script, or beside a write in a transaction or a pipeline. A script has to declare its keys for that.",
     ]
 
     static let scripts = [

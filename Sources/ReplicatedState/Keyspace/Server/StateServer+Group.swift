@@ -178,11 +178,13 @@ extension StateServer {
         for (call, reply) in zip(client.postponed, answer.replies) {
             if !call.isSilent { keyspace.reply.bytes += reply }
             if isGuarded { noteAnswer(reply, to: call.words) }
+            if keyspace.isTracked { invalidateLeadersReads(call.words, of: client) }
             if call.words[0].isWord("exec") { endTransaction(client) }
         }
         client.database = answer.database
         keyspace.selected = answer.database
         if isGuarded { tellMonitors() }
+        if keyspace.isTracked { tellTrackers() }
         client.postponed.removeFirst(expected)
         client.asking = .nothing
         if let waiting = answer.waiting {

@@ -188,6 +188,21 @@ extension StateServer {
         trimTracking()
     }
 
+    /// A strong state's leader has run this call, and doesn't know that its client caches. So each key that it may have
+    /// read is invalidated right behind the reply.
+    mutating func invalidateLeadersReads(_ words: ContiguousArray<ByteString>, of client: StateClient) {
+        guard client.tracking?.isBroadcast == false else { return }
+        client.tracking?.caching = nil
+        let queued = words[0].isWord("exec") ? client.transaction?.calls.map(\.arguments) : nil
+        for words in queued ?? [words] {
+            guard let command = table.command(calledBy: words),
+                command.flags.contains(.readonly) || command.group == .scripting
+            else { continue }
+            keyspace.arguments = words
+            for key in keys(of: command) { tell(client.id, of: key) }
+        }
+    }
+
     /// Keys beyond `tracking-table-max-keys` leave as if they had changed.
     mutating func trimTracking() {
         let most = setting("tracking-table-max-keys")
@@ -246,7 +261,9 @@ extension StateServer {
     /// A request is answered, so that what it is followed by may be sent.
     mutating func finishTracking(_ client: StateClient) {
         tellTrackers()
-        guard client.tracking?.caching != nil, !client.isInTransaction else { return }
+        // CLIENT CACHING is for the next request, which a strong state may only have postponed.
+        guard client.tracking?.caching != nil, !client.isInTransaction, isDeciding || client.postponed.isEmpty
+        else { return }
         if client.tracking?.isCachingNew == false { client.tracking?.caching = nil }
         client.tracking?.isCachingNew = false
     }
