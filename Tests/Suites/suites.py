@@ -74,6 +74,11 @@ class TclSuite:
     TAGS = ("-needs:repl -needs:debug -needs:save -needs:config-maxmemory -needs:latency -needs:local-process "
             "-large-memory -cluster")
     SECONDS = 400
+    # A strong state invalidates more than these expect (docs/COMMANDS.md), and the next tests would read that as replies.
+    NOT_IN_STRONG = ("Tracking NOLOOP mode in standard mode works", "Tracking NOLOOP mode in BCAST mode works",
+                     "Invalid keys should not be tracked for scripts in NOLOOP mode",
+                     "Tracking gets notification of expired keys",
+                     "Tracking only occurs for scripts when a command calls a read-only command")
 
     def __init__(self, name, package, brief=(), units=UNITS, release=None, options=(), unskips=False):
         """UNSKIPS: each unit's first server is the external one, though the unit says that it can't be."""
@@ -89,13 +94,14 @@ class TclSuite:
         os.mkdir(f"{place}/src")
         for program in ("cli", "benchmark"):
             os.symlink(cache.program(f"redis-{program}"), f"{place}/src/{self.package}-{program}")
+        skips = [word for test in self.NOT_IN_STRONG for word in ("--skiptest", test) if "strong" in server.prefix]
         result = Result()
         for unit in units:
             if self.unskips:
                 unskip(f"{place}/tests/{unit}.tcl")
             output, code = server.run(
                 ["./runtest", "--host", server.host, "--port", str(server.port), "--durable", "--single", unit,
-                 "--tags", self.TAGS, *self.options], self.SECONDS, cwd=place)
+                 "--tags", self.TAGS, *self.options, *skips], self.SECONDS, cwd=place)
             result.output += f"== {unit}\n{output}"
             self.read(unit, output, code, result)
         return result
@@ -158,6 +164,21 @@ class Commands:
         return result
 
 
+# Five of Valkey's tests are left out, since their failure takes the rest of their unit along.
+VALKEY_OPTIONS = (
+    "--ignore-encoding",
+    # It waits for ever for the event `expired` of a key whose EXPIRE is in the past; Redis 7.0 publishes `del`.
+    "--skiptest", "Keyspace notification: expired event (Expiration time is already expired)",
+    # Redis 7.0 tracks all keys that a script declares. The invalidation too many is then read as the next tests' replies.
+    "--skiptest", "Tracking only occurs for scripts when a command calls a read-only command",
+    # It wants a single client whose last command is EXEC, and otherwise leaves a client blocked.
+    "--skiptest", "BRPOPLPUSH does not affect WATCH while still blocked",
+    # It reads `total_blocking_keys` of INFO, which came with Redis 7.2, and leaves a client blocked.
+    "--skiptest", "Blocking XREADGROUP for stream key that has clients blocked on list",
+    # No key is ever evicted here, and it leaves `maxmemory` at one byte.
+    "--skiptest", "Test eviction is skipped during client pause",
+)
+
 SUITES = [
     Pytest("redis-cli", None, ["clients/test_redis_cli.py"], programs=("redis-cli",)),
     Pytest("redis-benchmark", None, ["clients/test_redis_benchmark.py"], programs=("redis-benchmark",)),
@@ -171,10 +192,9 @@ SUITES = [
     # Units that are written for a server of their own, and need none.
     TclSuite("redis-tcl-more", "redis", units=["unit/pubsubshard", "unit/info", "unit/acl-v2", "unit/acl"], unskips=True),
     # Debian 12 has no Valkey. Its encodings, and its limits for them, are those of later versions.
-    TclSuite("valkey-tcl", "valkey", units=TclSuite.UNITS[:-1], release="trixie", options=("--ignore-encoding",)),
+    TclSuite("valkey-tcl", "valkey", units=TclSuite.UNITS[:-1], release="trixie", options=VALKEY_OPTIONS),
     Commands(),
 ]
 
-# These run only when they are named, and their failures are listed, not compared: Valkey 8.1 tests much that Redis 7.0
-# hasn't got, and some of its units then wait until their time is over.
-COUNTED = {"valkey-tcl"}
+# These run only when they are named: their sources come from another release of Debian.
+NAMED_ONLY = {"valkey-tcl"}
