@@ -74,10 +74,15 @@ class TclSuite:
     TAGS = ("-needs:repl -needs:debug -needs:save -needs:config-maxmemory -needs:latency -needs:local-process "
             "-large-memory -cluster")
     SECONDS = 400
-    # A strong state invalidates more than these expect (docs/COMMANDS.md), and the next tests would read that as replies.
+    # A strong state invalidates more than these expect, or before the reply to the own write. The next tests would read
+    # those messages as their replies.
     NOT_IN_STRONG = ("Tracking NOLOOP mode in standard mode works", "Tracking NOLOOP mode in BCAST mode works",
                      "Invalid keys should not be tracked for scripts in NOLOOP mode",
                      "Tracking gets notification of expired keys",
+                     "hdel deliver invalidate message after response in the same connection",
+                     "Tracking invalidation message is not interleaved with transaction response",
+                     "Unblocked BLMOVE gets notification after response",
+                     "flushdb tracking invalidation message is not interleaved with transaction response",
                      "Tracking only occurs for scripts when a command calls a read-only command")
 
     def __init__(self, name, package, brief=(), units=UNITS, release=None, options=(), unskips=False):
