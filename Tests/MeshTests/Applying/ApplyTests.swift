@@ -156,11 +156,13 @@ struct ApplyTests {
                     mesh, "port", command, "health: {test: \"tcp://localhost:8080\", interval: 500ms}"),
                 try config(
                     mesh, "word", "command: [sleep, \"1000\"]",
-                    "health: {test: \"echo no luck; exit 3\", interval: 100ms, restart: no}"),
+                    "health: {test: \"echo no luck; test ! -e unlucky\", interval: 100ms, restart: no}"),
             ]
             let applied = try await mesh.start(["mesh", "apply"] + files, as: "apply").outcome()
             #expect(applied.isSuccess, "\(applied)")
-            for name in ["page", "port"] { try await health(name, "healthy", mesh) }
+            for name in ["page", "port", "word"] { try await health(name, "healthy", mesh) }
+            // Only now, since an apply that sees it unhealthy fails.
+            try mesh.write("", to: "unlucky")
             try await health("word", "unhealthy", mesh)
             let listed = try await mesh.host("mesh", "ps")
             #expect(
