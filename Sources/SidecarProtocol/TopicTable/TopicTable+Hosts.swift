@@ -48,10 +48,22 @@ extension TopicTable {
         host.keyIDs = KnownHost.keyIDs(announcement.extensions[KnownHost.operatingKey] ?? [])
         host.names = chain.issuer.contents.names
         host.readsSealedOrders = announcement.extensions[KnownHost.sealsKey] != nil
-        saw(host, effects: &effects)
+        if !isSuperseded(chain) { saw(host, effects: &effects) }
         guard announcement.identity != ownHost else { return }
         listens(name, announcement, at: now, effects: &effects)
         reviewTopics(at: now.monotonic, effects: &effects)
+    }
+
+    /// Whether the host has announced itself with a later certificate. Others still relay the announcement of its former node,
+    /// which may name an earlier release and earlier addresses.
+    private func isSuperseded(_ chain: AnnouncementStore.Chain) -> Bool {
+        (store?.hostAnnouncements ?? []).contains { entry in
+            guard entry.announcement.identity.subject == chain.leaf.contents.subject,
+                let other = store?.chain(entry.announcement.certificateHash)
+            else { return false }
+            return other.issuer.signingKey == chain.issuer.signingKey
+                && other.leaf.contents.notBefore > chain.leaf.contents.notBefore
+        }
     }
 
     /// A host's node is connected, or has just been.

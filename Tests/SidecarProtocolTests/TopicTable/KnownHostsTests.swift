@@ -15,10 +15,10 @@ struct KnownHostsTests {
     init() throws { fixture = try TrustFixture() }
 
     /// A host's own certificate, as its issuer makes it.
-    private func chain(_ seed: UInt8 = 1) throws -> CertificateChain {
+    private func chain(_ seed: UInt8 = 1, age: UInt64 = 60) throws -> CertificateChain {
         var contents = CertificateContents(
             kind: .host, trustDomain: fixture.bundle.trustDomain, subject: .host("host-a"),
-            signingKey: TrustFixture.signing(seed).publicKey, notBefore: now.wall - .seconds(60),
+            signingKey: TrustFixture.signing(seed).publicKey, notBefore: now.wall - .seconds(age),
             notAfter: now.wall + .seconds(3600), serial: 3)
         contents.instance = TrustFixture.instance(seed)
         contents.staticKey = TrustFixture.exchange(seed).publicKey
@@ -26,12 +26,14 @@ struct KnownHostsTests {
         return CertificateChain(leaf: try contents.signed(by: fixture.issuerKeys), issuer: fixture.issuer)
     }
 
-    private func announcement(_ chain: CertificateChain, version: String = "0.1.0") throws -> [UInt8] {
+    private func announcement(_ chain: CertificateChain, version: String = "0.1.0", seed: UInt8 = 1) throws
+        -> [UInt8]
+    {
         var announcement = Announcement(
             topic: TopicID(name: TopicName.hosts, key: fixture.discoveryKey), certificate: chain.leaf,
             incarnation: 1, sequence: 1, timeToLive: .seconds(90), endpoints: [place], versions: 1...1)
         announcement.extensions[KnownHost.versionKey] = Array(version.utf8)
-        return try announcement.signed(by: TrustFixture.signing(1))
+        return try announcement.signed(by: TrustFixture.signing(seed))
     }
 
     private func feed(_ table: inout TopicTable, _ input: TopicTable.Input) -> [TopicTable.Effect] {
@@ -76,6 +78,22 @@ struct KnownHostsTests {
         #expect(table.hosts(at: now).map(\.isOwn) == [true])
         _ = feed(&table, .connected(client, userID: 1000))
         #expect(feed(&table, .message(client, .hosts)) == [.send(client, .hosts(table.hosts(at: now)))])
+    }
+
+    @Test("a former node's announcement that comes late doesn't undo an upgrade", arguments: [false, true])
+    func late(isOwn: Bool) throws {
+        var table = table()
+        func relay(_ bytes: [UInt8], _ chain: CertificateChain) -> [TopicTable.Effect] {
+            let certificates = NodeMessage.certificate(leaf: chain.leaf.encoded, issuer: chain.issuer.encoded)
+            _ = feed(&table, .neighbourSaid(here, certificates))
+            return feed(&table, .neighbourSaid(here, .announcement(bytes)))
+        }
+        let (former, current) = (try chain(1, age: 60), try chain(2, age: 30))
+        let upgraded = try announcement(current, version: "0.2.0", seed: 2)
+        _ = isOwn ? feed(&table, .announceHost(upgraded, current)) : relay(upgraded, current)
+        _ = relay(try announcement(former), former)
+        #expect(table.store?.hostAnnouncements.count == 2)
+        #expect(table.hosts(at: now).map(\.version) == ["0.2.0"])
     }
 
     @Test("a host of an older release is known by its connection, until after it has gone")
