@@ -147,7 +147,8 @@ package final class StateFolder {
         let kind: DiskFailure.Kind =
             switch code {
             case ENOSPC, EDQUOT: .noSpace
-            case EACCES, EPERM, EMFILE, ENFILE, ENOMEM: .barred
+            case EACCES, EPERM: .barred
+            case EMFILE, ENFILE, ENOMEM: .exhausted
             default: .failed
             }
         let error = StateFolderError("\(call)(\(path)/\(file))", code: code)

@@ -71,8 +71,10 @@ package struct DiskFailure: Error, Hashable, Sendable {
     package enum Kind: Sendable {
         /// ENOSPC, EDQUOT: it may pass.
         case noSpace
-        /// No permission, or no memory or descriptor: the file itself may be whole.
+        /// No permission: the file itself may be whole.
         case barred
+        /// No memory or descriptor: the file itself may be whole.
+        case exhausted
         /// Anything else: the disk, or the folder, isn't what it was.
         case failed
     }

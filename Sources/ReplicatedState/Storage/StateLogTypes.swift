@@ -140,6 +140,8 @@ package enum StateLogRefusal: Error, Hashable, Sendable, CustomStringConvertible
                 + " (\(file) is of the group \(group)): move the directory away, or name another MESH_STATE_DIR"
         case .disk(let failure) where failure.kind == .barred:
             "\(failure.detail); nothing was changed. If another user restored the files, give them to this one with chown"
+        case .disk(let failure) where failure.kind == .exhausted:
+            "\(failure.detail); the files aren't at fault. Raise the limit of memory or of open files, and start it again"
         case .disk(let failure): failure.detail
         case .notOpen: "the state is still being read, or was closed"
         case .full: "the disk is full; writes are refused until there is space again"

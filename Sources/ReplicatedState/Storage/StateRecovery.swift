@@ -169,7 +169,7 @@ extension StateRecovery {
     private mutating func fail(
         _ failure: DiskFailure, at operation: Int, _ effects: inout [StateLogEffect]
     ) -> Next {
-        guard failure.kind != .barred else { return .refused(.disk(failure)) }
+        guard failure.kind != .barred, failure.kind != .exhausted else { return .refused(.disk(failure)) }
         switch step {
         case .headers(let files) where operation < files.count:
             unreadable.insert(files[operation].name)
