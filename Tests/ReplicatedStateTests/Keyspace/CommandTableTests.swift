@@ -127,7 +127,8 @@ struct CommandTableTests {
             switch command.conditional {
             case .never: ""
             case .always: "yes"
-            case .withWords(let words): "with " + words.map { "\($0)".uppercased() }.joined(separator: ", ")
+            case .withWords(let words), .withLeadingWords(let words, _):
+                "with " + words.map { "\($0)".uppercased() }.joined(separator: ", ")
             }
         let name = command.name.uppercased().replacing("|", with: " ")
         return

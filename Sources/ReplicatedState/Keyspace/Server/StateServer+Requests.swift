@@ -332,16 +332,10 @@ extension Command {
         case .never: return false
         case .always: return true
         case .withWords(let words):
-            // A value or a member may be spelled like an option. Options stand before the first score, or behind the
-            // words that every call has.
-            let hasScores = group == .sortedSet || group == .geo
-            var place = hasScores ? 2 : abs(arity)
-            while place < arguments.count {
-                for word in words where arguments[place].isWord(word) { return true }
-                if hasScores, !arguments[place].isWord("ch"), !arguments[place].isWord("incr") { break }
-                place += 1
-            }
-            return false
+            return arguments.dropFirst(abs(arity)).contains { words.contains(where: $0.isWord) }
+        case .withLeadingWords(let words, let others):
+            let first = arguments.dropFirst(2).first { !others.contains(where: $0.isWord) }
+            return first.map { words.contains(where: $0.isWord) } ?? false
         }
     }
 

@@ -59,6 +59,8 @@ final class Command: Sendable {
         case never, always
         /// With one of these words among its options.
         case withWords([StaticString])
+        /// The same for options that stand between the key and the members, which may be spelled like options.
+        case withLeadingWords([StaticString], among: [StaticString])
     }
 
     struct Modes: OptionSet, Sendable {

@@ -4,7 +4,7 @@ extension CommandTable {
     static let geo: [Command] = [
         Command(
             "geoadd", -5, .geo, "3.2.0", [.write, .denyoom], keys: (1, 1, 1), specs: "RW update @1 0:1:0",
-            acl: "write geo slow", conditional: .withWords(["nx", "xx"]),
+            acl: "write geo slow", conditional: .withLeadingWords(["nx", "xx"], among: ["ch"]),
             "Add one or more geospatial items in the geospatial index represented using a sorted set",
             .data { k throws(CommandError) in try k.addPlaces() }),
         Command(

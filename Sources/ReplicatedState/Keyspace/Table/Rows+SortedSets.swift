@@ -23,7 +23,7 @@ extension CommandTable {
         Command(
             "zadd", -4, .sortedSet, "1.2.0", [.write, .denyoom, .fast], keys: (1, 1, 1),
             specs: "RW update @1 0:1:0", acl: "write sortedset fast",
-            conditional: .withWords(["nx", "xx", "gt", "lt"]),
+            conditional: .withLeadingWords(["nx", "xx", "gt", "lt"], among: ["ch", "incr"]),
             "Add one or more members to a sorted set, or update its score if it already exists",
             .data { k throws(CommandError) in try k.addScores() }),
         Command(
