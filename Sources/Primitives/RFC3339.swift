@@ -46,11 +46,6 @@ extension WallTime {
     }
 
     private static func append(_ number: Int64, digits: Int, to out: inout [UInt8]) {
-        var scale: Int64 = 1
-        for _ in 1..<digits { scale *= 10 }
-        for _ in 0..<digits {
-            out.append(UInt8(ascii: "0") + UInt8(truncatingIfNeeded: number / scale % 10))
-            scale /= 10
-        }
+        number.magnitude.appendDigits(to: &out, width: digits)
     }
 }

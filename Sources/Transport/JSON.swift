@@ -122,12 +122,8 @@ package struct JSONWriter: Sendable {
     /// The type of most numbers of a flow's record, which so need no generic code.
     package mutating func member(_ key: StaticString, _ value: UInt64) {
         name(key)
-        append(atMost: 20) { text in
-            var (count, rest) = (1, value / 10)
-            while rest > 0 { (count, rest) = (count &+ 1, rest / 10) }
-            rest = value
-            for place in (0..<count).reversed() { (text[place], rest) = (48 &+ UInt8(rest % 10), rest / 10) }
-            return count
+        append(atMost: UInt64.digitsMaximum) {
+            value.writeDigits(into: UnsafeMutableBufferPointer(start: $0, count: UInt64.digitsMaximum))
         }
         needsComma = true
     }

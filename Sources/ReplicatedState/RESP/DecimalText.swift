@@ -1,20 +1,13 @@
+import Primitives
+
 /// Numbers as Redis writes and reads them, without a C library.
 enum DecimalText {
     // MARK: Integers
 
     /// Appends `value` in decimal.
     static func append(_ value: Int, to bytes: inout [UInt8]) {
-        var magnitude = value.magnitude
         if value < 0 { bytes.append(UInt8(ascii: "-")) }
-        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: 20) { digits in
-            var start = 20
-            repeat {
-                start -= 1
-                digits[start] = 48 &+ UInt8(truncatingIfNeeded: magnitude % 10)
-                magnitude /= 10
-            } while magnitude != 0
-            bytes.append(contentsOf: digits[start...])
-        }
+        UInt64(value.magnitude).appendDigits(to: &bytes)
     }
 
     static func bytes(of value: Int64) -> [UInt8] {

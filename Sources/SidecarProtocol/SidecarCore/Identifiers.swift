@@ -1,5 +1,7 @@
 // The names that core and shell give to what both of them hold.
 
+import Primitives
+
 /// A number that this sidecar has counted itself. Nobody else can choose such numbers to collide, so dictionaries, in which each
 /// flow is looked up again and again, need no SipHash for them.
 package protocol CountedName: Hashable, Sendable {
@@ -103,11 +105,7 @@ package struct IPAddress: Hashable, Sendable, CustomStringConvertible {
             var count = 0
             func add(_ value: UInt32, behind mark: Unicode.Scalar) {
                 if count > 0 { (text[count], count) = (UInt8(ascii: mark), count + 1) }
-                var unit: UInt32 = 1
-                while unit * 10 <= value { unit *= 10 }
-                while unit > 0 {
-                    (text[count], count, unit) = (48 + UInt8(value / unit % 10), count + 1, unit / 10)
-                }
+                count = UInt64(value).writeDigits(into: text, at: count)
             }
             for place: UInt32 in 0..<4 { add(number >> (24 - 8 * place) & 0xFF, behind: ".") }
             if let port { add(UInt32(port), behind: ":") }

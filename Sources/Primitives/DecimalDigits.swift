@@ -1,0 +1,30 @@
+extension UInt64 {
+    /// The most digits that a number has.
+    package static let digitsMaximum = 20
+
+    /// Writes the number in decimal, with zeros in front up to `width`. Much quicker than `String(_:)`.
+    ///
+    /// - Returns: the place behind the last digit.
+    @inline(__always)
+    package func writeDigits(
+        into text: UnsafeMutableBufferPointer<UInt8>, at start: Int = 0, width: Int = 1
+    ) -> Int {
+        var (count, rest) = (1, self / 10)
+        while rest > 0 { (count, rest) = (count &+ 1, rest / 10) }
+        let end = start + Swift.max(count, width)
+        precondition(end <= text.count, "no room for a number")
+        var place = end
+        rest = self
+        while place > start {
+            place &-= 1
+            (text[place], rest) = (48 &+ UInt8(truncatingIfNeeded: rest % 10), rest / 10)
+        }
+        return end
+    }
+
+    package func appendDigits(to bytes: inout [UInt8], width: Int = 1) {
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: UInt64.digitsMaximum) { text in
+            bytes.append(contentsOf: text[..<writeDigits(into: text, width: width)])
+        }
+    }
+}
