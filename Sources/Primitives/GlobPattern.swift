@@ -8,6 +8,10 @@ package struct GlobPattern: Sendable {
     package var isEverything: Bool { pattern == [UInt8(ascii: "*")] }
 
     package func matches(_ text: [UInt8], ignoringCase: Bool = false) -> Bool {
+        text.withUnsafeBytes { matches($0, ignoringCase: ignoringCase) }
+    }
+
+    package func matches(_ text: UnsafeRawBufferPointer, ignoringCase: Bool = false) -> Bool {
         guard !text.isEmpty else { return pattern.isEmpty }
         var (place, index) = (0, 0)
         // Where to go on when what follows the last `*` doesn't match: that pattern, one byte later.

@@ -38,7 +38,7 @@ struct Catalog {
 
     /// Nil: a kind of a later release.
     static func entry(_ key: ByteString) -> (kind: Kind, name: ByteString)? {
-        guard key.count > prefix.count, let kind = Kind(rawValue: key.bytes[prefix.count]) else { return nil }
+        guard key.count > prefix.count, let kind = Kind(rawValue: key[prefix.count]) else { return nil }
         return (kind, ByteString(Array(key.bytes[(prefix.count + 1)...])))
     }
 

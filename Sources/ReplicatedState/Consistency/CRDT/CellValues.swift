@@ -6,7 +6,7 @@ extension ByteString: CellValue {
     static func add(_ left: UInt64, _ right: UInt64) -> UInt64 { left &+ right }
     static func subtract(_ left: UInt64, _ right: UInt64) -> UInt64 { left &- right }
     func precedes(_ other: ByteString) -> Bool? { nil }
-    func combine(into hash: inout StableHash) { hash.combine(bytes) }
+    func combine(into hash: inout StableHash) { hash.combine(self) }
 
     init(decimal value: Int64) { self.init(DecimalText.bytes(of: value)) }
 }

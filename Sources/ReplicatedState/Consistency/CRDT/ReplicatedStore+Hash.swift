@@ -12,7 +12,7 @@ extension ReplicatedStore {
     /// - Parameter withHollow: counts what only waits to be forgotten too.
     func hash(of entry: Entry, _ key: ByteString, withHollow: Bool = false) -> UInt64 {
         var base = StableHash()
-        base.combine(key.bytes)
+        base.combine(key)
         if let register = entry.plain {
             base.combine(0)
             return hash(.one(register), base)
@@ -24,7 +24,7 @@ extension ReplicatedStore {
             guard cell.isLive || withHollow else { return }
             var seed = base
             seed.combine(kind)
-            if let name { seed.combine(name.bytes) }
+            if let name { seed.combine(name) }
             sum &+= hash(cell, seed, withHollow: withHollow)
         }
         if let cell = contents.string { add(0, nil, cell) }

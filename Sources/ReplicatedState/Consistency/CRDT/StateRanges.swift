@@ -37,7 +37,7 @@ struct KeyRange: Hashable, Comparable, Sendable {
 
     static func hash(of key: ByteString) -> UInt64 {
         var hash = StableHash()
-        hash.combine(key.bytes)
+        hash.combine(key)
         return hash.value
     }
 }

@@ -177,21 +177,23 @@ struct StableHash {
         state = StableHash.mix(state ^ value) &+ 0x9E37_79B9_7F4A_7C15
     }
 
-    mutating func combine(_ bytes: [UInt8]) {
-        combine(UInt64(bytes.count))
-        bytes.withUnsafeBytes { buffer in
-            var offset = 0
-            while offset + 8 <= buffer.count {
-                combine(UInt64(littleEndian: buffer.loadUnaligned(fromByteOffset: offset, as: UInt64.self)))
-                offset += 8
-            }
-            var tail: UInt64 = 0
-            while offset < buffer.count {
-                tail = tail << 8 | UInt64(buffer[offset])
-                offset += 1
-            }
-            combine(tail)
+    mutating func combine(_ bytes: [UInt8]) { bytes.withUnsafeBytes { combine(buffer: $0) } }
+
+    mutating func combine(_ text: ByteString) { text.withUnsafeBytes { combine(buffer: $0) } }
+
+    private mutating func combine(buffer: UnsafeRawBufferPointer) {
+        combine(UInt64(buffer.count))
+        var offset = 0
+        while offset + 8 <= buffer.count {
+            combine(UInt64(littleEndian: buffer.loadUnaligned(fromByteOffset: offset, as: UInt64.self)))
+            offset += 8
         }
+        var tail: UInt64 = 0
+        while offset < buffer.count {
+            tail = tail << 8 | UInt64(buffer[offset])
+            offset += 1
+        }
+        combine(tail)
     }
 
     var value: UInt64 { StableHash.mix(state) }

@@ -50,7 +50,7 @@ struct HyperLogLog {
 
     /// - Returns: Whether a register has changed.
     mutating func add(_ element: ByteString, sparseMaximum: Int) throws(Corrupted) -> Bool {
-        let hash = HyperLogLog.hash(element.bytes)
+        let hash = element.withUnsafeBytes(HyperLogLog.hash)
         let rest = hash >> 14 | 1 << UInt64(HyperLogLog.rankBits)
         let rank = UInt8(rest.trailingZeroBitCount + 1)
         return try raise(Int(hash & 0x3FFF), to: rank, sparseMaximum: sparseMaximum)
@@ -257,7 +257,7 @@ struct HyperLogLog {
     // MARK: The hash
 
     /// MurmurHash64A (Appleby), with the seed that Redis takes.
-    static func hash(_ bytes: [UInt8]) -> UInt64 {
+    static func hash(_ bytes: UnsafeRawBufferPointer) -> UInt64 {
         let multiplier: UInt64 = 0xC6A4_A793_5BD1_E995
         var hash = 0xADC8_3B19 ^ (UInt64(bytes.count) &* multiplier)
         var place = 0

@@ -16,8 +16,10 @@ package struct EntryID: Hashable, Comparable, Sendable {
     package init?(_ bytes: ByteString) {
         guard bytes.count == 16 else { return nil }
         self.init(milliseconds: 0, sequence: 0)
-        for byte in bytes.bytes[..<8] { milliseconds = milliseconds << 8 | UInt64(byte) }
-        for byte in bytes.bytes[8...] { sequence = sequence << 8 | UInt64(byte) }
+        for place in 0..<8 {
+            milliseconds = milliseconds << 8 | UInt64(bytes[place])
+            sequence = sequence << 8 | UInt64(bytes[8 + place])
+        }
     }
 
     /// As it is stored, in the order of the ids.
@@ -58,7 +60,7 @@ final class StreamObject {
         /// Of its words, the same in every release; never 0.
         var fingerprint: UInt64 {
             var hash = StableHash()
-            for word in words { hash.combine(word.bytes) }
+            for word in words { hash.combine(word) }
             return hash.value >> 29 | 1
         }
     }
