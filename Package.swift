@@ -25,6 +25,12 @@ let simulated: [SwiftSetting] =
 /// of a connection passes these modules, so they are optimized for size. Without optimization `mesh logs` takes several times as long.
 let small: [SwiftSetting] = house + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 
+/// For what runs beside each workload. One call into the standard library's string processing links all of its regular
+/// expressions, whose tables every process then relocates. `Primitives/Search.swift` has the searches.
+let lean: [SwiftSetting] = [
+    .unsafeFlags(["-Xfrontend", "-disable-implicit-string-processing-module-import"])
+]
+
 #if arch(arm64)
     let multiarch = "aarch64-linux-gnu"
 #else
@@ -71,22 +77,23 @@ let package = Package(
         .target(name: "CLua", linkerSettings: [.linkedLibrary("dl")]),
 
         // The pure core, protocols as state machines without I/O, in two halves that don't know each other.
-        .target(name: "Primitives", swiftSettings: simulated),
+        .target(name: "Primitives", swiftSettings: simulated + lean),
         // How nodes of a large domain hear of news through few neighbours.
-        .target(name: "Overlay", dependencies: ["Primitives"], swiftSettings: simulated),
+        .target(name: "Overlay", dependencies: ["Primitives"], swiftSettings: simulated + lean),
         .target(
             name: "SidecarProtocol", dependencies: ["Overlay", "Primitives", "CSodium", "CCrypto"],
-            swiftSettings: house),
-        .target(name: "ReplicatedState", dependencies: ["Primitives"], swiftSettings: simulated),
+            swiftSettings: house + lean),
+        .target(name: "ReplicatedState", dependencies: ["Primitives"], swiftSettings: simulated + lean),
 
         // Finds hosts by BitTorrent's hash table. Pure.
-        .target(name: "Rendezvous", dependencies: ["Primitives"], swiftSettings: simulated),
+        .target(name: "Rendezvous", dependencies: ["Primitives"], swiftSettings: simulated + lean),
 
         // Which host of a domain runs what.
-        .target(name: "Placement", dependencies: ["Primitives", "SidecarProtocol"], swiftSettings: small),
+        .target(
+            name: "Placement", dependencies: ["Primitives", "SidecarProtocol"], swiftSettings: small + lean),
 
         // Files and processes, for all shells.
-        .target(name: "SystemIO", dependencies: ["CLinuxShims"], swiftSettings: house),
+        .target(name: "SystemIO", dependencies: ["CLinuxShims"], swiftSettings: house + lean),
 
         // The I/O shells.
         .target(
@@ -95,7 +102,7 @@ let package = Package(
                 "Primitives", "SidecarProtocol", "SystemIO", "CLinuxShims",
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
-            ] + nio, swiftSettings: house),
+            ] + nio, swiftSettings: house + lean),
         .target(
             name: "Sidecar",
             dependencies: [
@@ -103,19 +110,19 @@ let package = Package(
                 "CSlirp",
                 "CLua", "CLinuxShims",
                 .product(name: "Logging", package: "swift-log"),
-            ] + nio, swiftSettings: house),
+            ] + nio, swiftSettings: house + lean),
         .target(
             name: "Node",
             dependencies: [
                 "Primitives", "SidecarProtocol", "SystemIO", "Transport", "Rendezvous", "CLinuxShims",
                 .product(name: "Logging", package: "swift-log"),
-            ] + nio, swiftSettings: small),
+            ] + nio, swiftSettings: small + lean),
         // A state's folder on a disk, for the sidecar and for `mesh state`.
-        .target(name: "StateFiles", dependencies: ["ReplicatedState"], swiftSettings: small),
+        .target(name: "StateFiles", dependencies: ["ReplicatedState"], swiftSettings: small + lean),
         .target(
             name: "Launcher",
             dependencies: ["Primitives", "SidecarProtocol", "SystemIO", "CNetlink", "CLinuxShims"],
-            swiftSettings: small),
+            swiftSettings: small + lean),
         // Readers of other tools' files, for `mesh apply`. Pure.
         .target(
             name: "Applications", dependencies: ["Primitives", "SidecarProtocol"], swiftSettings: small),
@@ -123,7 +130,7 @@ let package = Package(
         .target(
             name: "Runner",
             dependencies: ["Placement", "Primitives", "SidecarProtocol", "SystemIO", "CLinuxShims"],
-            swiftSettings: small),
+            swiftSettings: small + lean),
         .target(
             name: "MeshCommand",
             dependencies: [

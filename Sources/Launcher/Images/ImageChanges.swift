@@ -166,7 +166,7 @@ struct ImageChanges {
         if isKept {
             let programs = Folders.list(folder + "/programs").map { "\(folder)/programs/\($0)" }
             for place in [folder] + programs {
-                over += Folders.list(place).filter { $0.contains(".gone-") }.map { "\(place)/\($0)" }
+                over += Folders.list(place).filter { $0.includes(".gone-") }.map { "\(place)/\($0)" }
             }
         }
         let launches = "\(images)/changes/run"

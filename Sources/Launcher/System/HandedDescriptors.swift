@@ -5,6 +5,7 @@
 
 import CLinuxShims
 import Glibc
+import Primitives
 
 struct HandedDescriptors {
     /// Those that the program gets.
@@ -62,7 +63,7 @@ struct HandedDescriptors {
         let words = command.prefix(wordsMaximum).map { $0.description.lowercased() }
         let pairs = zip([""] + words, words)
         if pairs.contains(where: { before, word in
-            (word.contains("fd") || before.hasSuffix("fd")) && has(descriptor, word)
+            (word.includes("fd") || before.hasSuffix("fd")) && has(descriptor, word)
         }) {
             return true
         }
@@ -70,7 +71,7 @@ struct HandedDescriptors {
             let parts = variable.description.split(separator: "=", maxSplits: 1)
             guard parts.count == 2 else { return false }
             let name = parts[0].uppercased()
-            return (name.contains("FD") || name.contains("SOCKET")) && has(descriptor, String(parts[1]))
+            return (name.includes("FD") || name.includes("SOCKET")) && has(descriptor, String(parts[1]))
         }
     }
 

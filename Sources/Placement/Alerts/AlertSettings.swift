@@ -25,7 +25,7 @@ package struct AlertReceiver: Hashable, Sendable {
 
     /// `HOST` or `HOST:PORT` of the address, without a user or a password.
     package var server: String {
-        let rest = address.firstRange(of: "://").map { address[$0.upperBound...] } ?? ""
+        let rest = address.range(ofFirst: "://").map { address[$0.upperBound...] } ?? ""
         let authority = rest.prefix { !"/?#".contains($0) }
         return String(
             authority[(authority.lastIndex(of: "@").map(authority.index(after:)) ?? authority.startIndex)...])

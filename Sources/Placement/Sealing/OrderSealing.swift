@@ -50,7 +50,7 @@ package struct OrderSealing {
 
     /// Nil for keys of anything but a workload's order, or former order.
     package static func workload(of key: String) -> WorkloadName? {
-        let parts = key.trimmingPrefix(PlacementOrder.formerPrefix).split(separator: "/")
+        let parts = key.dropping(prefix: PlacementOrder.formerPrefix).split(separator: "/")
         guard parts.count == 3, parts[0] == PlacementOrder.keyPrefix + "run" else { return nil }
         return try? WorkloadName(namespace: String(parts[1]), name: String(parts[2]))
     }

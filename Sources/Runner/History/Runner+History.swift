@@ -184,7 +184,7 @@ extension Runner {
             else { continue }
             record(
                 .refusal, Slot(name), "a call was refused",
-                output: String(parts[3].trimmingPrefix("refused ")),
+                output: String(parts[3].dropping(prefix: "refused ")),
                 at: WallTime(milliseconds: Int64(time)))
         }
     }

@@ -1,3 +1,4 @@
+import Primitives
 import SidecarProtocol
 
 /// How a launch ended, as far as that can be known.
@@ -17,7 +18,7 @@ package enum ProcessEnd: Hashable, Sendable {
     package init(waitStatus: Int32, said: String) {
         let signal = waitStatus & 0x7F
         if signal == 9 || signal == 0 && waitStatus != 0,
-            let start = said.firstRange(of: ResourceLimits.exceeded)?.lowerBound
+            let start = said.range(ofFirst: ResourceLimits.exceeded)?.lowerBound
         {
             self = .exceeded(String(said[start...]))
             return

@@ -152,7 +152,7 @@ struct WebAddress {
 
     /// Nil for what isn't a URL. One that says more than host and port is refused, since no more of it would hold.
     init?(parsing text: String) throws(ConfigurationError) {
-        guard let mark = text.firstRange(of: "://"), !text.hasPrefix("spiffe://") else { return nil }
+        guard let mark = text.range(ofFirst: "://"), !text.hasPrefix("spiffe://") else { return nil }
         scheme = text[..<mark.lowerBound].lowercased()
         let rest = text[mark.upperBound...]
         let end = rest.firstIndex { "/?#".contains($0) } ?? rest.endIndex

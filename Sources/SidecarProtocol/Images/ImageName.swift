@@ -20,7 +20,7 @@ package struct ImageName: Hashable, Sendable {
             -> ConfigurationError
         { ConfigurationError("\"\(written)\" is no image's name: \(what)", fix: fix) }
         guard !text.isEmpty else { throw refusal("it is empty") }
-        guard !text.contains("://") else { throw refusal("it is the address of a page") }
+        guard !text.includes("://") else { throw refusal("it is the address of a page") }
         var digest: String?
         if let at = text.firstIndex(of: "@") {
             let value = String(text[text.index(after: at)...])

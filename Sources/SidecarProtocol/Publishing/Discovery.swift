@@ -45,7 +45,7 @@ package enum DiscoveryGroup: CaseIterable, Sendable {
         switch self {
         case .mdns:
             // An A record from its type on: class IN with or without the cache-flush bit, a lifetime, the length 4.
-            for found in data.ranges(of: [0, 4] + own.bytes) where found.lowerBound >= 8 {
+            for found in data.ranges(ofEach: [0, 4] + own.bytes) where found.lowerBound >= 8 {
                 let start = found.lowerBound - 8
                 guard data[start] == 0, data[start + 1] == 1, data[start + 2] & 0x7F == 0,
                     data[start + 3] == 1
@@ -53,7 +53,11 @@ package enum DiscoveryGroup: CaseIterable, Sendable {
                 data.replaceSubrange(found.dropFirst(2), with: host.bytes)
             }
         case .ssdp:
-            for end in [":", "/"] { data.replace(Array("//\(own)\(end)".utf8), with: "//\(host)\(end)".utf8) }
+            for end in [":", "/"] {
+                for found in data.ranges(ofEach: "//\(own)\(end)".utf8).reversed() {
+                    data.replaceSubrange(found, with: "//\(host)\(end)".utf8)
+                }
+            }
         }
         return data
     }

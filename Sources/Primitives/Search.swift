@@ -1,0 +1,29 @@
+// Searching without the standard library's string processing, which brings its regular expressions into each process that uses it.
+
+extension Collection where Element: Equatable {
+    /// Where `part` first stands. In time of at most `part` × `self`, so for short parts.
+    package func range(ofFirst part: some Collection<Element>) -> Range<Index>? {
+        var start = startIndex
+        while !self[start...].starts(with: part) {
+            guard start < endIndex else { return nil }
+            formIndex(after: &start)
+        }
+        return start..<index(start, offsetBy: part.count)
+    }
+
+    /// Each place of `part`, without overlaps.
+    package func ranges(ofEach part: some Collection<Element>) -> [Range<Index>] {
+        var found: [Range<Index>] = []
+        while !part.isEmpty, let next = self[(found.last?.upperBound ?? startIndex)...].range(ofFirst: part) {
+            found.append(next)
+        }
+        return found
+    }
+
+    package func includes(_ part: some Collection<Element>) -> Bool { range(ofFirst: part) != nil }
+
+    /// All of it where it begins otherwise.
+    package func dropping(prefix: some Collection<Element>) -> SubSequence {
+        dropFirst(starts(with: prefix) ? prefix.count : 0)
+    }
+}
