@@ -113,7 +113,8 @@ struct RecordWriterTests {
             try await eventually { told.withLock { $0 } == [true, false] }
             #expect(writer.close(atMost: .seconds(30)))
             #expect(writer.counts.written == 10 && writer.counts.dropped == 0 && writer.counts.gaps == 0)
-            #expect(try bench.lines().count == 12)
+            // A slow run has more signatures among them.
+            #expect(try bench.lines().count { $0.contains(#""event":"open""#) } == 10)
         }
     }
 
