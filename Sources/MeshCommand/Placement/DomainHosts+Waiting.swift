@@ -103,7 +103,8 @@ extension DomainHosts {
                 ? "" : "; \(progress.former.count) of \(progress.wanted) run as before"
             guard scope == .domain else { return .failed(state + rest, fix: fix) }
             reasons = "\(instance.slot) on \(instance.host) \(state)"
-        case .refused: break
+        case .refused:
+            if scope == .domain, awaitsNewHost(besides: view.answers(to: name).map(\.host)) { return nil }
         case .done, .underWay:
             if scope == .domain,
                 let waiting = try WaitingWork.withoutLease(self).first(where: { $0.workload == name })

@@ -119,7 +119,7 @@ struct DomainHosts {
 
     /// Until this host knows what the others say: a moment after it has begun to take part.
     func waitUntilHeard() throws(Complaint) {
-        for _ in 0..<1_000 {
+        for _ in 0..<(DomainHosts.beginningMilliseconds / 10) {
             if case .hosts(let hosts) = try ask(.hosts), !hosts.isEmpty { return try waitForOthers() }
             usleep(10_000)
         }
@@ -127,6 +127,17 @@ struct DomainHosts {
             "this host's part of the domain's state doesn't begin",
             fix: "see mesh logs hosts, and mesh ps --wide")
     }
+
+    /// Whether a host that has just joined is still to send its first status, so that its answer is missing.
+    func awaitsNewHost(besides heard: [String]) -> Bool {
+        let since = Int64(WallClock.now()) * 1_000 - Int64(DomainHosts.beginningMilliseconds)
+        return ((try? HostsList.hosts(runner.paths)) ?? []).contains { host in
+            host.isHere && !host.isOwn && !heard.contains(host.name) && host.firstSeen.milliseconds > since
+        }
+    }
+
+    /// How long a busy host may take to begin its part of the domain's state.
+    private static let beginningMilliseconds = 30_000
 
     /// The first work would all go to the hosts that are heard first. Some hosts may take no part, and are never heard.
     private func waitForOthers() throws(Complaint) {
