@@ -104,7 +104,7 @@ extension DomainHosts {
             guard scope == .domain else { return .failed(state + rest, fix: fix) }
             reasons = "\(instance.slot) on \(instance.host) \(state)"
         case .refused:
-            if scope == .domain, awaitsNewHost(besides: view.answers(to: name).map(\.host)) { return nil }
+            if scope == .domain, awaitsNewHost(view.answers(to: name)) { return nil }
         case .done, .underWay:
             if scope == .domain,
                 let waiting = try WaitingWork.withoutLease(self).first(where: { $0.workload == name })

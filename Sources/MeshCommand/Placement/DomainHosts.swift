@@ -128,8 +128,10 @@ struct DomainHosts {
             fix: "see mesh logs hosts, and mesh ps --wide")
     }
 
-    /// Whether a host that has just joined is still to send its first status, so that its answer is missing.
-    func awaitsNewHost(besides heard: [String]) -> Bool {
+    /// Whether a host that has just joined has no final answer yet. It sends its first status late, and then lacks the order's key
+    /// for a moment.
+    func awaitsNewHost(_ answers: [HostAnswer]) -> Bool {
+        let heard = answers.filter { $0.refusal?.kind != .obstacle }.map(\.host)
         let since = Int64(WallClock.now()) * 1_000 - Int64(DomainHosts.beginningMilliseconds)
         return ((try? HostsList.hosts(runner.paths)) ?? []).contains { host in
             host.isHere && !host.isOwn && !heard.contains(host.name) && host.firstSeen.milliseconds > since
