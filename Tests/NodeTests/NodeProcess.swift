@@ -47,7 +47,11 @@ final class NodeProcess {
 
     var processEnvironment: [String: String] {
         ProcessInfo.processInfo.environment.merging(
-            ["MESH_RUNTIME_DIR": paths.runtime, "MESH_STATE_DIR": paths.state]
+            [
+                "MESH_RUNTIME_DIR": paths.runtime, "MESH_STATE_DIR": paths.state,
+                // The machine's own node.yaml would make a test's node listen, and connect to its seeds.
+                "MESH_CONFIG_DIR": paths.config, "MESH_CACHE_DIR": paths.cache,
+            ]
         ) { $1 }.merging(environment) { $1 }
     }
 

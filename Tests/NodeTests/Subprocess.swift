@@ -38,9 +38,13 @@ final class Subprocess {
         return false
     }
 
-    /// - Returns: the exit code, or nil where a signal ended it.
+    /// - Returns: the exit code, or nil where a signal ended it. A process that doesn't end is killed, and fails the test.
     @discardableResult
     func wait() -> Int32? {
+        if !eventually({ !isRunning }) {
+            Issue.record("process \(processID) doesn't end")
+            kill(processID, SIGKILL)
+        }
         var status: Int32 = 0
         if exitStatus == nil, waitpid(processID, &status, 0) == processID { exitStatus = status }
         guard let exitStatus, exitStatus & 0x7F == 0 else { return nil }

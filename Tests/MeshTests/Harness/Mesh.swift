@@ -74,7 +74,7 @@ final class Mesh: Sendable {
             "PATH": "\(bin):\(Installed.searchPath)", "HOME": folder + "/home", "USER": person.name,
             "LOGNAME": person.name, "LANG": "C.UTF-8", "TERM": "xterm", "SHELL": "/bin/bash",
             "MESH_RUNTIME_DIR": runtime, "MESH_STATE_DIR": state, "MESH_CONFIG_DIR": folder + "/config",
-            "MESH_TEST_MARK": folder, "MESH_HOST_TIMEOUT": "40",
+            "MESH_CACHE_DIR": folder + "/cache", "MESH_TEST_MARK": folder, "MESH_HOST_TIMEOUT": "40",
             // Whatever networks the machine is in. `AddressTests` and `OwnNetworkTests` try the default.
             "MESH_ADDRESSES": "198.18.0.0/15",
         ]
