@@ -44,8 +44,10 @@ final class ChildProcess: Sendable {
     /// POSIX_SPAWN_SETSID, a GNU extension of <spawn.h> that Swift's Glibc leaves out.
     private static let newSession: Int32 = 0x80
 
-    /// More than all tests together have open.
-    private static let descriptorsMaximum: Int32 = 4_096
+    /// Another such extension: closes each descriptor from a number on.
+    private static let addCloseFrom = unsafeBitCast(
+        dlsym(nil, "posix_spawn_file_actions_addclosefrom_np"),
+        to: (@convention(c) (UnsafeMutablePointer<posix_spawn_file_actions_t>, Int32) -> Int32).self)
 
     let pid: pid_t
     private let ending = Mutex<Ending?>(nil)
@@ -74,9 +76,7 @@ final class ChildProcess: Sendable {
 
         // Other tests' pipes would stay open in this program, too, which mesh-launch hands them on to. Closed in
         // the child, where no other thread opens more.
-        for descriptor in 3..<min(ChildProcess.descriptorsMaximum, Int32(sysconf(Int32(_SC_OPEN_MAX)))) {
-            posix_spawn_file_actions_addclose(&actions, descriptor)
-        }
+        _ = ChildProcess.addCloseFrom(&actions, 3)
 
         var attributes = posix_spawnattr_t()
         posix_spawnattr_init(&attributes)

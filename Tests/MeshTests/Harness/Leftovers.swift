@@ -35,31 +35,31 @@ struct Leftovers {
     /// Processes with the mesh's mark in their environment, or started from its own executables.
     private func processes() -> [(pid: pid_t, words: String)] {
         Leftovers.processIDs().compactMap { pid in
-            let words = ProcessFile.read("/proc/\(pid)/cmdline").replacingOccurrences(of: "\0", with: " ")
-            let program = Link.target(of: "/proc/\(pid)/exe")
-            let mark = "MESH_TEST_MARK=\(mesh.folder)"
-            let isOurs =
-                words.contains(mesh.folder + "/") || program?.hasPrefix(mesh.folder + "/") == true
-                || ProcessFile.read("/proc/\(pid)/environ").split(separator: "\0").contains { $0 == mark }
+            let words = ProcessFile.read("/proc/\(pid)/cmdline")
             // A process that has ended, and whose parent is still to ask, has no words.
-            return isOurs && pid != getpid() && !words.isEmpty ? (pid, words) : nil
+            guard pid != getpid(), !words.isEmpty else { return nil }
+            let program = Link.target(of: "/proc/\(pid)/exe")
+            let isOurs =
+                words.holds(mesh.folder + "/") || program?.hasPrefix(mesh.folder + "/") == true
+                || ProcessFile.read("/proc/\(pid)/environ").holds("MESH_TEST_MARK=\(mesh.folder)\0")
+            return isOurs ? (pid, words.replacingOccurrences(of: "\0", with: " ")) : nil
         }
     }
 
     /// Unix sockets that somebody listens on, and their names.
     private func sockets() -> [String] {
-        let bound = ProcessFile.read("/proc/net/unix").split(separator: "\n")
-            .filter { $0.contains(mesh.folder + "/") }.map { "socket \($0)" }
+        let bound = ownLines(of: "/proc/net/unix").map { "socket \($0)" }
         let names = FileManager.default.enumerator(atPath: mesh.runtime)?.compactMap { $0 as? String } ?? []
         return bound
             + names.filter { $0.hasSuffix(".sock") }.map { "socket \(mesh.runtime)/\($0)" }
     }
 
-    private func mounts() -> [String] {
-        ProcessFile.read("/proc/self/mountinfo").split(separator: "\n").filter {
-            $0.contains(mesh.folder + "/")
-        }
-        .map { "mount \($0)" }
+    private func mounts() -> [String] { ownLines(of: "/proc/self/mountinfo").map { "mount \($0)" } }
+
+    private func ownLines(of path: String) -> [String] {
+        let text = ProcessFile.read(path)
+        guard text.holds(mesh.folder + "/") else { return [] }
+        return text.split(separator: "\n").map(String.init).filter { $0.holds(mesh.folder + "/") }
     }
 
     /// Network namespaces of workloads in which some process still lives.
@@ -85,5 +85,12 @@ struct Leftovers {
     private static func processIDs() -> [pid_t] {
         let names = try? FileManager.default.contentsOfDirectory(atPath: "/proc")
         return (names ?? []).compactMap { pid_t($0) }
+    }
+}
+
+extension String {
+    /// `contains` by bytes. Every process is searched after every test, for which Foundation takes many times as long.
+    fileprivate func holds(_ part: String) -> Bool {
+        Data(utf8).range(of: Data(part.utf8)) != nil
     }
 }
