@@ -114,7 +114,10 @@ struct RecordWriterTests {
             #expect(writer.close(atMost: .seconds(30)))
             #expect(writer.counts.written == 10 && writer.counts.dropped == 0 && writer.counts.gaps == 0)
             // A slow run has more signatures among them.
-            #expect(try bench.lines().count { $0.contains(#""event":"open""#) } == 10)
+            let lines = try bench.lines()
+            let signatures = lines.count { $0.contains(#""event":"signature""#) }
+            #expect(lines.count { $0.contains(#""event":"open""#) } == 10)
+            #expect(signatures >= 2 && lines.count == 10 + signatures, "\(lines)")
         }
     }
 
