@@ -104,7 +104,9 @@ extension DomainHosts {
             guard scope == .domain else { return .failed(state + rest, fix: fix) }
             reasons = "\(instance.slot) on \(instance.host) \(state)"
         case .refused:
-            if scope == .domain, awaitsNewHost(view.answers(to: name)) { return nil }
+            guard scope == .domain else { break }
+            if awaitsNewHost(view.answers(to: name)) { return nil }
+            reasons += unheard(view.answers(to: name)).map { "; \($0) has sent no status" }.joined()
         case .done, .underWay:
             if scope == .domain,
                 let waiting = try WaitingWork.withoutLease(self).first(where: { $0.workload == name })

@@ -138,6 +138,12 @@ struct DomainHosts {
         }
     }
 
+    /// The hosts of the domain that have sent no status, which no answer speaks of.
+    func unheard(_ answers: [HostAnswer]) -> [String] {
+        let known = ((try? HostsList.hosts(runner.paths)) ?? []).filter { !$0.isOwn }.map(\.name)
+        return Set(known).subtracting(answers.map(\.host)).sorted()
+    }
+
     /// How long a busy host may take to begin its part of the domain's state.
     private static let beginningMilliseconds = 30_000
 
