@@ -18,8 +18,13 @@ let house: [SwiftSetting] =
         : [])
 
 /// What simulated worlds spend their time in, thousands of them in each `make test`: optimized there, too.
-let simulated: [SwiftSetting] =
-    common + [.unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))]
+let optimized: [SwiftSetting] = [
+    .unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))
+]
+let simulated: [SwiftSetting] = house + optimized
+
+/// The same for modules that most changes touch, which an incremental build leaves unoptimized.
+let optimizedOnce: [SwiftSetting] = isMadeOnce ? optimized : []
 
 /// Optimization takes seven eighths of a module's compilation, most of it to specialize the standard library's collections. No byte
 /// of a connection passes these modules, so they are optimized for size. Without optimization `mesh logs` takes several times as long.
@@ -82,7 +87,7 @@ let package = Package(
         .target(name: "Overlay", dependencies: ["Primitives"], swiftSettings: simulated + lean),
         .target(
             name: "SidecarProtocol", dependencies: ["Overlay", "Primitives", "CSodium", "CCrypto"],
-            swiftSettings: house + lean),
+            swiftSettings: house + optimizedOnce + lean),
         .target(name: "ReplicatedState", dependencies: ["Primitives"], swiftSettings: simulated + lean),
 
         // Finds hosts by BitTorrent's hash table. Pure.
@@ -90,7 +95,8 @@ let package = Package(
 
         // Which host of a domain runs what.
         .target(
-            name: "Placement", dependencies: ["Primitives", "SidecarProtocol"], swiftSettings: small + lean),
+            name: "Placement", dependencies: ["Primitives", "SidecarProtocol"],
+            swiftSettings: small + optimizedOnce + lean),
 
         // Files and processes, for all shells.
         .target(name: "SystemIO", dependencies: ["CLinuxShims"], swiftSettings: house + lean),
