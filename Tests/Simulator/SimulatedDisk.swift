@@ -35,6 +35,8 @@ package struct SimulatedDisk {
     package var failingSyncs = 0
     /// Reads that touch one of these fail.
     package var unreadable: [String: Range<Int>] = [:]
+    /// Every read fails for this reason.
+    package var readFailure: DiskFailure?
     /// Syncs are answered, and nothing is done: a disk that lies.
     package var ignoresSyncs = false
     package private(set) var syncs = 0
@@ -93,6 +95,7 @@ package struct SimulatedDisk {
     }
 
     private func read(_ file: String, _ offset: Int, _ count: Int) throws(DiskFailure) -> [UInt8] {
+        if let readFailure { throw readFailure }
         guard let index = names[file] else { return [] }
         if let bad = unreadable[file], bad.overlaps(offset..<(offset + max(count, 0))) {
             throw DiskFailure(.failed, detail: "read(\(file)): input/output error")

@@ -139,6 +139,22 @@ struct StateLogCrashTests {
         #expect(damage.file == "log-0000000000000001" && damage.reason.contains("input/output"))
     }
 
+    @Test(
+        "a lack of rights, memory or descriptors is no damage, and each has its own advice",
+        arguments: [(DiskFailure.Kind.barred, "chown"), (.exhausted, "Raise the limit")])
+    func hindered(kind: DiskFailure.Kind, advice: String) throws {
+        var log = StateLogTests.opened()
+        log.append([1])
+        log.flush()
+        log.settle()
+        let (failure, files) = (DiskFailure(kind, detail: "read(log): refused"), log.disk.files)
+        log.disk.readFailure = failure
+        log.restart()
+        log.settle()
+        #expect(log.refusal == .disk(failure) && log.disk.files.map(\.name) == files.map(\.name))
+        #expect(log.refusal?.description.contains(advice) == true)
+    }
+
     @Test("a damaged snapshot gives way to an older one while the log still reaches back to it")
     func olderSnapshot() throws {
         var log = StateLogTests.opened()
