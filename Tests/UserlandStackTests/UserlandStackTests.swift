@@ -82,13 +82,15 @@ struct UserlandStackTests {
     @Test("a connection that the sidecar cuts is reset, also while bytes wait for the workload")
     func resets() throws {
         let (world, sidecar) = try begin()
-        for (label, fill) in [("a", 0), ("b", 400_000)] {
+        // The last one closes its window, and stays so until libslirp has probed it.
+        for (label, fill, buffer) in [("a", 0, nil), ("b", 400_000, nil), ("c", 400_000, 50_000)] {
             world.start("connect 198.18.7.8 80 \(label)")
             let tuple = try #require(sidecar.question(.open))
             let flow = try #require(sidecar.flow()).descriptor
             #expect(world.answer().split(separator: " ").count == 2)
             flow.write("read")
             #expect(world.run("hear \(label)") == "read")
+            if let buffer { #expect(world.run("receive_buffer \(label) \(buffer)") == "set") }
             flow.writeZeros(fill)
             sidecar.send(.reset(tuple.reversed))
             close(flow)

@@ -129,6 +129,10 @@ class Workload:
     def hear(self, label):
         return self.held[label].recv(65536).decode() or "end"
 
+    def receive_buffer(self, label, count):
+        self.held[label].setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, int(count))
+        return "set"
+
     def shut(self, label):
         self.held[label].shutdown(socket.SHUT_WR)
         return "shut"

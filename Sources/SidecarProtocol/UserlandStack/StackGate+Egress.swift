@@ -94,14 +94,8 @@ extension StackGate {
                 endEgress(flow, .revoked, at: now, effects: &effects)
                 continue
             }
-            let tuple = tuple(of: flow)
             egress[flow]?.isRevoked = true
-            effects.append(
-                .transmit(
-                    writer.resetWorkload(
-                        tuple, sequence: state.numbers.stackNext, acknowledgement: state.numbers.workloadNext)
-                ))
-            effects.append(.inject(writer.resetStack(tuple, sequence: state.numbers.workloadNext), nil))
+            resetBothEnds(of: tuple(of: flow), state.numbers, effects: &effects)
             report(flow, state, .revoked, at: now, effects: &effects)
         }
     }

@@ -10,6 +10,8 @@ struct SequenceNumbers: Sendable {
     /// After the last byte that each side sent: where a reset must stand.
     private(set) var workloadNext: UInt32 = 0
     private(set) var stackNext: UInt32 = 0
+    /// The byte that the workload last said it expects.
+    private(set) var workloadExpects: UInt32?
     private var workloadEnd = DirectionEnd.open
     private var stackEnd = DirectionEnd.open
 
@@ -35,6 +37,7 @@ struct SequenceNumbers: Sendable {
     /// Returns true for the segment that finishes the connection: both sides have ended, and heard of it.
     mutating func workloadSent(_ segment: TCPSegment) -> Bool {
         workloadNext = segment.sequence &+ segment.sequenceCount
+        if segment.flags.contains(.ack) { workloadExpects = segment.acknowledgement }
         guard !isFinished else { return false }
         workloadEnd.sender(sent: segment)
         stackEnd.receiver(sent: segment)
@@ -61,12 +64,22 @@ extension StackGate {
     /// One that isn't open yet is libslirp's to refuse.
     package mutating func broke(_ flow: StackFlow, effects: inout [Effect]) {
         guard isOpen(flow), let state = egress[flow] else { return }
-        let tuple = tuple(of: flow)
-        effects.append(
-            .transmit(
-                writer.resetWorkload(
-                    tuple, sequence: state.numbers.stackNext, acknowledgement: state.numbers.workloadNext)))
-        effects.append(.inject(writer.resetStack(tuple, sequence: state.numbers.workloadNext), nil))
+        resetBothEnds(of: tuple(of: flow), state.numbers, effects: &effects)
+    }
+
+    /// The kernel takes a reset only at the byte that it expects (RFC 5961 §3.2). With a full buffer it drops what libslirp sent last,
+    /// and then a reset behind that without an answer; so a second one stands where the workload has acknowledged.
+    func resetBothEnds(of tuple: FourTuple, _ numbers: SequenceNumbers, effects: inout [Effect]) {
+        var sequences: [UInt32] = [numbers.stackNext]
+        if let expected = numbers.workloadExpects, expected != numbers.stackNext {
+            sequences.append(expected)
+        }
+        for sequence in sequences {
+            effects.append(
+                .transmit(
+                    writer.resetWorkload(tuple, sequence: sequence, acknowledgement: numbers.workloadNext)))
+        }
+        effects.append(.inject(writer.resetStack(tuple, sequence: numbers.workloadNext), nil))
     }
 
     /// Connections that were finished since the last call. libslirp may still have bytes of one to write

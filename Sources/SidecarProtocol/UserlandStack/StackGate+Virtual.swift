@@ -85,12 +85,7 @@ extension StackGate {
         let flow = StackFlow(.tcp, sourcePort: tuple.source.port, destination: tuple.destination)
         guard let connection = connections[flow], !connection.isReset else { return }
         connections[flow]?.isReset = true
-        let numbers = connection.numbers
-        effects.append(
-            .transmit(
-                writer.resetWorkload(
-                    tuple, sequence: numbers.stackNext, acknowledgement: numbers.workloadNext)))
-        effects.append(.inject(writer.resetStack(tuple, sequence: numbers.workloadNext), nil))
+        resetBothEnds(of: tuple, connection.numbers, effects: &effects)
     }
 
     /// A connection that an earlier stack carried: its program may wait for an answer, and would never send anything by which

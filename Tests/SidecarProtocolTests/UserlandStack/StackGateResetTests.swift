@@ -47,6 +47,18 @@ struct StackGateResetTests {
         #expect(bench.question(SampleFrames().tcp(sequence: 9000)) != nil, "the addresses serve again")
     }
 
+    @Test(
+        "a second reset stands where the workload has acknowledged, since it may have dropped the rest",
+        arguments: [501, 504] as [UInt32])
+    func unacknowledged(acknowledged: UInt32) throws {
+        let bench = try connected()
+        #expect(bench.passes(back(.ack, sequence: 501, data: [1, 2, 3])) == .pass)
+        _ = bench.receive(SampleFrames().tcp(40_000, 80, .ack, sequence: 1001, acknowledgement: acknowledged))
+        let resets = bench.reset(Self.ends).frames.compactMap(\.tcp)
+        #expect(resets.allSatisfy { $0.flags == [.rst, .ack] })
+        #expect(resets.map(\.sequence) == (acknowledged == 504 ? [504] : [504, 501]))
+    }
+
     @Test("the workload's end of an earlier stack's connection has to say where it stands, and no other's")
     func disowned() throws {
         let effects = GateBench().disown(Self.ends.reversed)
