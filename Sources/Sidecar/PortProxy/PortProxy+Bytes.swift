@@ -66,7 +66,7 @@ extension PortProxy {
     ) -> Bool {
         let from = isFromClient ? connection.pointee.client : connection.pointee.workload
         let to = isFromClient ? connection.pointee.workload : connection.pointee.client
-        var rounds = 0
+        var passed = 0
         while isFromClient ? connection.pointee.toWorkload.isEmpty : connection.pointee.toClient.isEmpty {
             let count = recv(from, scratch.baseAddress!, PortProxy.scratchBytes, 0)
             if count > 0 {
@@ -87,8 +87,8 @@ extension PortProxy {
                     return true
                 }
                 if count < PortProxy.scratchBytes, !isToTheEnd { return true }
-                rounds += 1
-                if rounds == 16 {
+                passed += count
+                if passed >= SocketEvents.turnBytes {
                     again.append((connection, connection.pointee.number, isFromClient))
                     return true
                 }

@@ -86,20 +86,19 @@ final class SplicedFlow: WorkloadFlow {
         pump(from, to)
     }
 
-    private static let roundsAtOnce = 8
-
     /// Passes on what there is, while the other side takes it.
     private func pump(_ from: SplicedSocket, _ to: SplicedSocket) {
         let room = events.scratch
-        var rounds = 0
+        var passed = 0
         while from.hasInput, !from.hasEnded, to.unsent.isEmpty, isMoving {
-            // One that always has more lets the others have their turns.
-            guard rounds < SplicedFlow.roundsAtOnce || !from.isWatched else {
-                return events.watchAgain(from.descriptor, room: from.watchesRoom)
+            // One that always has more lets the others have their turns. Its first `watch` tells of the rest, too.
+            guard passed < SocketEvents.turnBytes else {
+                if from.isWatched { events.watchAgain(from.descriptor, room: from.watchesRoom) }
+                return
             }
-            rounds += 1
             let count = recv(from.descriptor, room.baseAddress, room.count, Int32(MSG_DONTWAIT))
             if count > 0 {
+                passed += count
                 if count < room.count, !from.hasEnd { from.hasInput = false }
                 let isAdmitted =
                     from === caller ? permit.admitReceived(count) : permit.admitSent(count)

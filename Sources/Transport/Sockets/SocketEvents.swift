@@ -148,6 +148,8 @@ package final class SocketEvents {
 
     private static let readBytesLeast = 16 << 10
     private static let readBytesMost = 256 << 10
+    /// A connection's turn ends once so much of it was passed on. A small request waits for several such turns of a bulk stream.
+    package static let turnBytes = readBytesMost
 
     package enum Input {
         /// Where `isAll`, nothing was behind it.

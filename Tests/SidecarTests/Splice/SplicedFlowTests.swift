@@ -47,7 +47,11 @@ struct SplicedFlowTests {
             let total = 24 << 20
             let sender = pair.caller.sendInBackground(byteCount: total)
             usleep(50_000)
-            await pair.run { $0.lend() }
+            let firstTurn = await pair.run {
+                $0.lend()
+                return $0.permit.bytesReceived
+            }
+            #expect(firstTurn <= SocketEvents.turnBytes, "other connections have their turns")
             #expect(pair.callee.receive(total).utf8.count == total)
             sender.wait()
         }
