@@ -4,6 +4,7 @@ A figure that compares a path to itself (`idle`, `beside`) takes both samples ri
 """
 
 import json
+import os
 import re
 import subprocess
 import time
@@ -18,6 +19,13 @@ BESIDE_CONNECTIONS = 8
 BESIDE_RATE = 1000
 MEMORY_FLOWS = 100
 LAUNCHES = 4
+
+
+def compiled_client(processes, folder):
+    """The path of client.c's program."""
+    client = f"{folder}/client"
+    processes.run(["cc", "-O2", "-D_GNU_SOURCE", "-o", client, f"{os.path.dirname(os.path.realpath(__file__))}/client.c"], 60)
+    return client
 
 
 class Bench:
@@ -116,17 +124,17 @@ class Bench:
         """The same requests on the same timetable: alone, beside a bulk stream of the same two workloads,
         and beside one of another pair, which costs the processors the same but shares no session."""
         alone = self.sample(path, lambda: self.small_requests(path))
-        found = self.beside_bulk(path, path)
+        found = self.beside_bulk(path)
         found |= {"alone_p50": alone["p50"], "alone_p99": alone["p99"], "ratio": found["p99"] / alone["p99"]}
         if path.name in OURS:
             elsewhere = self.beside_bulk(path, self.other_pair(path.name))["p99"]
             found |= {"elsewhere_p99": elsewhere, "ratio_elsewhere": found["p99"] / elsewhere}
         return found
 
-    def beside_bulk(self, path, bulk_path):
+    def beside_bulk(self, path, bulk_path=None):
         # It begins before the requests and outlasts them.
         bulk = self.processes.start(
-            "iperf3-beside", self.iperf3(bulk_path, self.seconds + 30), stdout=subprocess.PIPE)
+            "iperf3-beside", self.iperf3(bulk_path or path, self.seconds + 30), stdout=subprocess.PIPE)
         try:
             time.sleep(0.5)
             return self.sample(path, lambda: self.small_requests(path))

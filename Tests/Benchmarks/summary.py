@@ -37,6 +37,7 @@ IDLE = Measure("idle", "rate", "requests/s beside 4,000 idle flows", "k", 1, 100
 IDLE_ALONE = Measure("idle", "alone", "the same without them", "k", 1, 1000)
 IDLE_RATIO = Measure("idle", "ratio", "requests/s beside 4,000 idle flows", "×", 2)
 BESIDE = Measure("beside", "p99", "small requests' p99 beside bulk", "µs")
+BESIDE_P50 = Measure("beside", "p50", "small requests' p50 beside bulk", "µs")
 BESIDE_ALONE = Measure("beside", "alone_p99", "the same requests alone", "µs")
 BESIDE_OTHER = Measure("beside", "elsewhere_p99", "the same, bulk on another pair", "µs")
 BESIDE_RATIO = Measure("beside", "ratio", "small requests' p99 beside bulk", "×", 2)
@@ -47,8 +48,8 @@ MEMORY = {
     for part in ("sidecar", "stack", "launcher", "init") for when in ("idle", "flows")
 }
 SHOWN = [
-    BULK, CPU, P50, P99, REQUESTS, NEW4, NEW16, IDLE, IDLE_ALONE, BESIDE, BESIDE_ALONE, BESIDE_OTHER, START,
-    *MEMORY.values(),
+    BULK, CPU, P50, P99, REQUESTS, NEW4, NEW16, IDLE, IDLE_ALONE, BESIDE_P50, BESIDE, BESIDE_ALONE, BESIDE_OTHER,
+    START, *MEMORY.values(),
 ]
 PATHS = ["loopback", "slirp4netns", "haproxy", "pooled", "judged", *TUNNELS, *OURS]
 
