@@ -64,6 +64,8 @@ extension PortProxy {
     func move(
         _ connection: UnsafeMutablePointer<PortProxyConnection>, isFromClient: Bool, isToTheEnd: Bool
     ) -> Bool {
+        // Each of a bulk stream's events would add one more turn to every round.
+        guard !connection.pointee[isQueued: isFromClient] else { return true }
         let from = isFromClient ? connection.pointee.client : connection.pointee.workload
         let to = isFromClient ? connection.pointee.workload : connection.pointee.client
         var passed = 0
@@ -89,6 +91,7 @@ extension PortProxy {
                 if count < PortProxy.scratchBytes, !isToTheEnd { return true }
                 passed += count
                 if passed >= SocketEvents.turnBytes {
+                    connection.pointee[isQueued: isFromClient] = true
                     again.append((connection, connection.pointee.number, isFromClient))
                     return true
                 }

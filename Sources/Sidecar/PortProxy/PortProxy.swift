@@ -291,6 +291,7 @@ final class PortProxy: @unchecked Sendable {
         let moves = again
         again.removeAll(keepingCapacity: true)
         for (connection, number, isFromClient) in moves where connection.pointee.number == number {
+            connection.pointee[isQueued: isFromClient] = false
             _ = move(connection, isFromClient: isFromClient, isToTheEnd: true)
         }
         let dials = waiting

@@ -27,6 +27,9 @@ struct PortProxyConnection {
     /// Bytes that the workload, or the client, hasn't taken yet.
     var toWorkload = PortProxyBuffer()
     var toClient = PortProxyBuffer()
+    /// Whether that side has used up its turn, and waits in `PortProxy.again` for the next.
+    var isClientQueued = false
+    var isWorkloadQueued = false
     var hasClientEnded = false
     var hasWorkloadEnded = false
     var sent: UInt64 = 0
@@ -40,6 +43,11 @@ struct PortProxyConnection {
         self.source = source
         self.stage = stage
         self.since = since
+    }
+
+    subscript(isQueued isClient: Bool) -> Bool {
+        get { isClient ? isClientQueued : isWorkloadQueued }
+        set { if isClient { isClientQueued = newValue } else { isWorkloadQueued = newValue } }
     }
 }
 
