@@ -50,7 +50,8 @@ class Mesh:
         self.bin = bin
         self.environment = clean_environment(self.folder) | {
             "PATH": f"{bin}:{os.environ['PATH']}", "MESH_RUNTIME_DIR": f"{self.folder}/run",
-            "MESH_STATE_DIR": f"{self.folder}/state", "MESH_CONFIG_DIR": f"{self.folder}/config"}
+            "MESH_STATE_DIR": f"{self.folder}/state", "MESH_CONFIG_DIR": f"{self.folder}/config",
+            "MESH_CACHE_DIR": f"{self.folder}/cache"}
 
     @contextlib.contextmanager
     def serve(self, suite, datapath):

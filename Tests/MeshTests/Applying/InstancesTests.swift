@@ -159,7 +159,7 @@ struct InstancesTests {
                 programs:
                   page:
                     command: [sh, -c, "touch well; exec sleep 1000"]
-                    health: {test: [test, -e, well], interval: 100ms, retries: 2}
+                    health: {test: [test, -e, well], interval: 100ms, retries: 2, start-period: 1m}
                     ready: {test: [test, -e, open], interval: 100ms, retries: 1}
                   queue: {command: [sleep, "1000"], health: {test: [test, -e, .], interval: 100ms}}
 
