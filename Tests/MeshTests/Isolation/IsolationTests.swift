@@ -115,7 +115,8 @@ struct IsolationTests {
             #expect(FileManager.default.fileExists(atPath: mesh.state + "/trust/root.key"))
             let secret = try mesh.write("x", to: mesh.folder + "/config/secret")
             let folders = [
-                mesh.state, mesh.folder + "/config", mesh.folder + "/cache", "/run/mesh",
+                mesh.state, mesh.folder + "/config", mesh.folder + "/cache", "/var/cache/mesh",
+                "$HOME/.cache/mesh", "/run/mesh",
                 "/run/dbus", "/run/systemd",
             ]
             let script = """
