@@ -53,6 +53,8 @@ final class KernelNetworkMaker: NetworkMaker {
             NetworkPlan.workloadDevice, peer: NetworkPlan.meshDevice, mtu: NetworkPlan.vethMTU,
             peerNamespace: mesh)
         meshNetlink!.know(NetworkPlan.meshDevice, index: NetworkPlan.meshDeviceIndex)
+        workloadNetlink!.allowPackets(ofBytes: NetworkPlan.vethPacketBytes, on: NetworkPlan.workloadDevice)
+        meshNetlink!.allowPackets(ofBytes: NetworkPlan.vethPacketBytes, on: NetworkPlan.meshDevice)
     }
 
     func makeTAP() throws(LaunchFailure) {

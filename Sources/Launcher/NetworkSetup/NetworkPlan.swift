@@ -70,8 +70,9 @@ package struct NetworkPlan: Equatable, Sendable {
     }
 
     package static let vethMTU: UInt32 = 1500
-    /// Above 21,885 libslirp stalls; see the design's section 2.
-    package static let tapMTU: UInt32 = 16_384
+    /// The kernel passes many TCP segments over the pair as one packet. This has room for a sidecar's largest write, 256 KiB.
+    static let vethPacketBytes: UInt32 = 264 << 10
+    package static let tapMTU = UInt32(StackNetwork.transmissionUnit)
     package static let workloadDevice = WorkloadDevice.name
     package static let meshDevice = "m0"
     package static func tapDevice(besideVeth: Bool) -> String { besideVeth ? "tap0" : workloadDevice }

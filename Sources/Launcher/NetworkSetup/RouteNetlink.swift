@@ -63,6 +63,21 @@ final class RouteNetlink {
         try RouteNetlink.check(rtnl_link_change(socket, link, wanted, 0), "can't change the device \(device)")
     }
 
+    /// Lets IPv4 packets of so many bytes cross the device in one piece. Linux before 6.3 has no such setting, and keeps 64 KiB.
+    func allowPackets(ofBytes bytes: UInt32, on device: String) {
+        guard let index = try? index(of: device), let request = nlmsg_alloc_simple(Int32(RTM_SETLINK), 0)
+        else { return }
+        var link = ifinfomsg()
+        link.ifi_index = index
+        nlmsg_append(request, &link, MemoryLayout<ifinfomsg>.size, Int32(NLMSG_ALIGNTO))
+        nla_put_u32(request, RouteNetlink.packetSizeAttribute, bytes)
+        // Frees the request.
+        nl_send_sync(socket, request)
+    }
+
+    /// IFLA_GSO_IPV4_MAX_SIZE, which older headers lack.
+    private static let packetSizeAttribute: Int32 = 63
+
     /// Usable at once: the kernel doesn't ask the wire whether somebody has it (IPv6). Routes are the plan's alone.
     func add(_ prefix: AddressPrefix, to device: String) throws(LaunchFailure) {
         let index = try index(of: device)
