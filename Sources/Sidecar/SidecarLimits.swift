@@ -6,8 +6,9 @@ extension Limits {
     static let resolutionsMaximum = 16
     /// One message of the launcher; the configuration is its largest part.
     package static let launcherMessageBytesMaximum = 131_072
-    /// Blank sockets kept ready inside a namespace; refilled at half.
+    /// Blank sockets kept ready inside a namespace; refilled at half. A launch begins with the minimum.
     package static let blankSocketsMaximum = 48
+    package static let blankSocketsMinimum = 6
     /// UDP associations of one sidecar, in both directions, and how long one lasts without a datagram.
     package static let associationsMaximum = 4096
     package static let associationIdle = MonotonicTime.Span.seconds(300)

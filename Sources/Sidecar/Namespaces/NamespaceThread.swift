@@ -282,7 +282,7 @@ private final class SocketStock: @unchecked Sendable {
     private let workload = Bell()
     private let lock = ThreadLock()
     private var sockets: [SocketKind: [Int32]] = [:]
-    /// How many of a kind to keep. A kind enters at its first use.
+    /// How many of a kind to keep. A kind enters at its first use, and its level doubles each time half of it is taken.
     private var levels: [SocketKind: Int] = [:]
     private var failures: [SocketKind: SystemError] = [:]
     private var opened = false
@@ -311,7 +311,7 @@ private final class SocketStock: @unchecked Sendable {
     func open(keepingReady: Bool) {
         lock.withLock {
             opened = true
-            if keepingReady { levels[.meshTCP] = Limits.blankSocketsMaximum }
+            if keepingReady { levels[.meshTCP] = Limits.blankSocketsMinimum }
         }
     }
 
@@ -319,9 +319,8 @@ private final class SocketStock: @unchecked Sendable {
         lock.lock()
         defer { lock.unlock() }
         failures[kind] = nil
-        if levels[kind] == nil {
-            levels[kind] = kind.use == .streams || kind.use == .datagrams ? Limits.blankSocketsMaximum / 4 : 1
-        }
+        let isCommon = kind.use == .streams || kind.use == .datagrams
+        if levels[kind] == nil { levels[kind] = isCommon ? Limits.blankSocketsMinimum : 1 }
         let deadline = MonotonicTime.Span.seconds(2)
         var isWaiting = false
         while sockets[kind, default: []].isEmpty {
@@ -334,7 +333,9 @@ private final class SocketStock: @unchecked Sendable {
             isWaiting = true
         }
         let socket = sockets[kind]!.removeLast()
-        if !isWaiting, sockets[kind]!.count == levels[kind]! / 2 { wake(kind.place) }
+        guard let level = levels[kind], !isWaiting, sockets[kind]!.count == level / 2 else { return socket }
+        if isCommon { levels[kind] = min(2 * level, Limits.blankSocketsMaximum) }
+        wake(kind.place)
         return socket
     }
 
