@@ -119,6 +119,10 @@ int mesh_open_tap(const char *name) {
     return tap;
 }
 
+int mesh_set_tap_offloads(int tap, int is_on) {
+    return ioctl(tap, TUNSETOFFLOAD, is_on ? (unsigned long)(TUN_F_CSUM | TUN_F_TSO4) : 0ul);
+}
+
 int mesh_keep_tap(int tap) { return ioctl(tap, TUNSETPERSIST, 1); }
 
 int mesh_signal_descriptor(const sigset_t *signals) {

@@ -21,12 +21,13 @@ extension Int32 {
     }
 
     /// Reads until `most` bytes have come or nothing more does; returns how many.
-    func count(to most: Int) -> Int {
+    func count(to most: Int, each take: (ArraySlice<UInt8>) -> Void = { _ in }) -> Int {
         var buffer = [UInt8](repeating: 0, count: 262_144)
         var total = 0
         while total < most, waitForData() {
             let count = read(self, &buffer, buffer.count)
             guard count > 0 else { break }
+            take(buffer[..<count])
             total += count
         }
         return total

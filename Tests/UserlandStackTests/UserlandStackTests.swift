@@ -246,6 +246,24 @@ struct UserlandStackTests {
         #expect(world.answer() == "\(count)")
     }
 
+    @Test("several segments cross the TAP as one frame, and their bytes arrive unchanged")
+    func offloads() throws {
+        let (world, sidecar) = try begin()
+        let flow = try open(world, sidecar, "a")
+        defer { close(flow) }
+        let count = 20_000_001
+        let pattern = Array(repeatElement(Array(UInt8(0)...250), count: 1_050).joined())
+        var (place, wrong) = (0, 0)
+        world.start("send_pattern a \(count)")
+        let received = flow.count(to: count) { (bytes: ArraySlice<UInt8>) in
+            if memcmp(Array(bytes), Array(pattern[place...]), bytes.count) != 0 { wrong += 1 }
+            place = (place + bytes.count) % 251
+        }
+        #expect(received == count && wrong == 0)
+        let frameBytes = try #require(Int(world.answer()))
+        #expect(frameBytes > EthernetFrame.headerCount + StackNetwork.transmissionUnit)
+    }
+
     // MARK: Egress
 
     @Test("egress that nothing allows is refused at once, and reported", arguments: ["slirp", "veth"])

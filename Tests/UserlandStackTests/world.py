@@ -157,6 +157,13 @@ class Workload:
             count -= self.held[label].send(chunk[:count])
         return "sent"
 
+    def send_pattern(self, label, count):
+        """Sends the numbers 0 to 250 again and again, and says how large the TAP's frames have been on average."""
+        self.held[label].sendall((bytes(range(251)) * (int(count) // 251 + 1))[:int(count)])
+        with open("/proc/self/net/dev") as file:
+            sent, frames = next(line for line in file if "tap0:" in line).split(":")[1].split()[8:10]
+        return int(sent) // int(frames)
+
     def count(self, label):
         """Reads to the end, and says how many bytes came and their sum."""
         total, digest = 0, 0
@@ -329,6 +336,7 @@ def main():
             os.dup2(os.dup(ours.fileno()), 21)
             os.dup2(20, 4)
             os.dup2(21, 3)
+            os.environ["MESH_TAP_OFFLOADS"] = "1"
             os.execv(probe[0], [probe[0], "userland-stack", probe[1], OWN])
         ours.close()
         outer.send(struct.pack("i", stack))

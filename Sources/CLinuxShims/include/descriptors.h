@@ -27,6 +27,14 @@ int mesh_is_of_kernel(int descriptor);
 /// -1 with errno.
 int mesh_open_tap(const char *name);
 
+/// Whether the kernel leaves checksums and the splitting of TCP segments to the TAP's reader. The setting outlives that
+/// reader. 0, or -1 with errno.
+int mesh_set_tap_offloads(int tap, int is_on);
+
+/// A launcher that turns them off before each user-space stack sets this variable. Only then may a stack turn them on, since
+/// the next one may be of release 0.1.0, which would drop every segment.
+#define MESH_TAP_OFFLOADS_VARIABLE "MESH_TAP_OFFLOADS"
+
 /// Lets a TAP device live on after its last descriptor is closed, until its network namespace ends.
 int mesh_keep_tap(int tap);
 

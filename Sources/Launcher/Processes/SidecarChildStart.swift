@@ -11,6 +11,8 @@ struct SidecarChildSeed {
     let command: [String]
     /// What it finds as descriptors 3 and following; first its end of its channel to the sidecar.
     let descriptors: [Int32]
+    /// In its environment, as NAME=VALUE.
+    let variables: [String]
     let log: Int32
     let launcher: pid_t
 
@@ -39,7 +41,8 @@ struct SidecarChildSeed {
         InheritedSignals.reset()
         mesh_set_parent_death_signal(SIGKILL)
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
-        execve(command[0], CStrings(command).pointers, OwnEnvironment.pointers(for: .confined))
+        execve(
+            command[0], CStrings(command).pointers, OwnEnvironment.pointers(for: .confined, own: variables))
         StandardStreams.complain("can't execute \(command[0]): \(errorText(errno))")
         _exit(ExitCode.notExecutable)
     }

@@ -225,19 +225,24 @@ struct SidecarSupervision {
         guard descriptors.count >= 2 else { return }
         var given: [Int32] = [descriptors[0]] + descriptors[2...]
         let arguments: [String]
+        var variables: [String] = []
         switch kind {
         case .stack:
             guard let network, network.message.hasTAP, let tap = network.descriptors.last else { return }
             let own = IPv4Address(number: plan.ownAddress.v4)
             arguments = [StackLaunch.verb, network.message.datapath.rawValue, own.description]
             given = [descriptors[0], tap]
+            // First, so that the former stack can't turn them on again.
+            children.end(.stack)
+            if mesh_set_tap_offloads(tap, 0) == 0 { variables = ["\(MESH_TAP_OFFLOADS_VARIABLE)=1"] }
         case .scripts: arguments = [ScriptLaunch.verb]
         case .state:
             arguments = [StateLaunch.verb]
             Packet.send(StateLaunch.receipt, to: descriptors[0])
         }
         let seed = SidecarChildSeed(
-            command: [plan.sidecar] + arguments, descriptors: given, log: descriptors[1], launcher: launcher)
+            command: [plan.sidecar] + arguments, descriptors: given, variables: variables,
+            log: descriptors[1], launcher: launcher)
         children.start(kind, seed, in: userNamespace)
     }
 

@@ -46,7 +46,7 @@ final class SlirpStack {
         config.vhost = networkOrder(range.gateway)
         config.vnameserver = networkOrder(range.unusedNameServer)
         config.if_mtu = StackNetwork.transmissionUnit
-        config.if_mru = StackNetwork.transmissionUnit
+        config.if_mru = SlirpStack.receiveUnit
         config.disable_host_loopback = true
         config.disable_dns = true
         config.disable_dhcp = true
@@ -95,6 +95,10 @@ final class SlirpStack {
             { descriptor, opaque in Context.of(opaque).poll.events(of: descriptor) }, context.toOpaque())
         poll.clearReady()
     }
+
+    /// Decides the size of TCP segments. Four of them fill libslirp's window, and must fit into one frame of the kernel's, which
+    /// holds some 65,200 bytes.
+    private static let receiveUnit = StackNetwork.transmissionUnit - 44
 
     private static let startedAt = Now.current().monotonic
 

@@ -16,8 +16,13 @@ struct TAPDevice {
 
     init(descriptor: Int32) {
         self.descriptor = descriptor
-        // The device's transmission unit, an Ethernet header, and room to notice what is longer.
-        buffer = .allocate(byteCount: StackNetwork.transmissionUnit + 64, alignment: 16)
+        // With offloads a frame may hold the largest IPv4 packet.
+        buffer = .allocate(byteCount: EthernetFrame.headerCount + Int(UInt16.max), alignment: 16)
+    }
+
+    /// Has the kernel pass several TCP segments as one frame, which saves a read and a write for each. It works without, too.
+    func enableOffloads() {
+        if getenv(MESH_TAP_OFFLOADS_VARIABLE) != nil { _ = mesh_set_tap_offloads(descriptor, 1) }
     }
 
     var isBlocked: Bool { !queue.isEmpty }
@@ -34,7 +39,10 @@ struct TAPDevice {
     /// The next frame, in a buffer that the next call overwrites; nil: none now.
     func read() -> UnsafeRawBufferPointer? {
         let count = Glibc.read(descriptor, buffer.baseAddress, buffer.count)
-        return count > 0 ? UnsafeRawBufferPointer(rebasing: buffer[0..<count]) : nil
+        guard count > 0 else { return nil }
+        let frame = UnsafeMutableRawBufferPointer(rebasing: buffer[0..<count])
+        OffloadedChecksum.complete(frame)
+        return UnsafeRawBufferPointer(frame)
     }
 
     mutating func delayAcknowledgements() { delays = true }

@@ -24,7 +24,9 @@ package enum UserlandStackProcess {
         signal(SIGPIPE, SIG_IGN)
         mesh_map_large_buffers()
         _ = mesh_close_range(UInt32(tapDescriptor) + 1, .max)
-        guard let hardware = TAPDevice(descriptor: tapDescriptor).hardwareAddress else {
+        let tap = TAPDevice(descriptor: tapDescriptor)
+        tap.enableOffloads()
+        guard let hardware = tap.hardwareAddress else {
             UserlandStack.log("can't read the TAP's hardware address: error \(errno)")
             return 125
         }

@@ -91,15 +91,49 @@ struct LastReleaseTests {
     }
 
     /// Each file takes the place of the former one at once, as a package's does.
-    private func install(_ folder: String, on host: Host) async throws {
+    private func install(_ folder: String, on host: Host, names: [String] = Executables.names) async throws {
         let script =
             "from=$1 to=$2; shift 2; for name; do cp $from/$name $to/new && mv $to/new $to/$name || exit; done"
-        try await host.succeed(["sh", "-c", script, "sh", folder, host.mesh.bin] + Executables.names)
+        try await host.succeed(["sh", "-c", script, "sh", folder, host.mesh.bin] + names)
     }
 
     private func instances(_ host: Host) async throws -> [JSON] {
         try JSON(parsing: try await host.mesh("status", "--json").output)["instances"].list
             .filter { $0["workload"].text?.hasPrefix("default/") == true }
+    }
+
+    @Test("a program on slirp makes its calls when its sidecar is upgraded, and when that is taken back")
+    func sidecarReturns() async throws {
+        try Skip.unlessInstalled("busybox")
+        try await LocalNetwork.with("a") { hosts in
+            let a = hosts[0]
+            let old = try await unpack("bin.tar.xz", in: a.mesh)
+            try await install(old, on: a)
+            let web = try a.config(
+                "web", "command: [busybox, httpd, -f, -p, '8080', -h, /etc]", "serves: [8080]",
+                "accepts: [client]", "stop-signal: SIGKILL")
+            try await a.type("apply", web, try a.sleeper("client", "calls: [web]", "datapath: slirp"))
+            func call() async throws {
+                try await eventually("the page", within: .seconds(60)) {
+                    try await a.mesh("exec", "client", "curl", "-sfm5", "http://web:8080/passwd").isSuccess
+                }
+            }
+            func sidecar() async throws -> Int? {
+                try? await instances(a).first { $0["workload"].text == "default/client" }?["sidecar_pid"]
+                    .number
+            }
+            try await call()
+            for folder in [try Executables.folder.get(), old] {
+                try await install(folder, on: a, names: ["mesh-sidecar"])
+                let former = try #require(try await sidecar())
+                kill(pid_t(former), SIGKILL)
+                try await eventually("the sidecar of \(folder)", within: .seconds(60)) {
+                    UpgradeLoad.runs(try await sidecar(), folder + "/mesh-sidecar")
+                }
+                try await call()
+            }
+            await a.stopHard()
+        }
     }
 
     @Test("two hosts go over one after the other, and keep their programs, their volume and their states")
