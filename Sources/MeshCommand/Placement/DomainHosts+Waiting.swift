@@ -94,7 +94,8 @@ extension DomainHosts {
         of name: WorkloadName, _ progress: Progress, _ holdup: Holdup?, _ view: HostPlacer
     ) throws(Complaint) -> Outcome? {
         let fix = scope == .host ? "see mesh ps, and its output" : "see mesh why \(name)"
-        var reasons = view.answers(to: name).map { "\($0.host) \($0.wording)" }.joined(separator: "; ")
+        let answers = view.answers(to: name)
+        var reasons = answers.map { "\($0.host) \($0.wording)" }.joined(separator: "; ")
         switch progress.state {
         case .failed(let instance):
             let state = try wording(ofFailed: instance)
@@ -105,8 +106,8 @@ extension DomainHosts {
             reasons = "\(instance.slot) on \(instance.host) \(state)"
         case .refused:
             guard scope == .domain else { break }
-            if awaitsNewHost(view.answers(to: name)) { return nil }
-            reasons += unheard(view.answers(to: name)).map { "; \($0) has sent no status" }.joined()
+            if awaitsNewHost(answers) { return nil }
+            reasons += unheard(answers).map { "; \($0) has sent no status" }.joined()
         case .done, .underWay:
             if scope == .domain,
                 let waiting = try WaitingWork.withoutLease(self).first(where: { $0.workload == name })

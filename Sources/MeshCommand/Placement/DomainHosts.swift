@@ -133,15 +133,19 @@ struct DomainHosts {
     func awaitsNewHost(_ answers: [HostAnswer]) -> Bool {
         let heard = answers.filter { $0.refusal?.kind != .obstacle }.map(\.host)
         let since = Int64(WallClock.now()) * 1_000 - Int64(DomainHosts.beginningMilliseconds)
-        return ((try? HostsList.hosts(runner.paths)) ?? []).contains { host in
-            host.isHere && !host.isOwn && !heard.contains(host.name) && host.firstSeen.milliseconds > since
+        return otherHosts().contains { host in
+            host.isHere && !heard.contains(host.name) && host.firstSeen.milliseconds > since
         }
     }
 
     /// The hosts of the domain that have sent no status, which no answer speaks of.
     func unheard(_ answers: [HostAnswer]) -> [String] {
-        let known = ((try? HostsList.hosts(runner.paths)) ?? []).filter { !$0.isOwn }.map(\.name)
-        return Set(known).subtracting(answers.map(\.host)).sorted()
+        Set(otherHosts().map(\.name)).subtracting(answers.map(\.host)).sorted()
+    }
+
+    /// As the node knows them; none where it doesn't answer.
+    private func otherHosts() -> [KnownHost] {
+        ((try? HostsList.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
     }
 
     /// How long a busy host may take to begin its part of the domain's state.
@@ -149,9 +153,10 @@ struct DomainHosts {
 
     /// The first work would all go to the hosts that are heard first. Some hosts may take no part, and are never heard.
     private func waitForOthers() throws(Complaint) {
-        guard hasJustBegun, let known = try? HostsList.hosts(runner.paths) else { return }
+        guard hasJustBegun else { return }
+        let expected = otherHosts().count(where: \.isHere)
         let deadline = monotonicMilliseconds() + 3_000
-        while try all().count <= known.count(where: { $0.isHere && !$0.isOwn }),
+        while try all().count <= expected,
             monotonicMilliseconds() < deadline
         {
             usleep(20_000)
