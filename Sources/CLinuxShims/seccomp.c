@@ -124,9 +124,38 @@ static int hide_clone3(void) {
     return install(&program, 0);
 }
 
+// The kernel runs a new filter once for each call's number, which takes a millisecond where the filter is one long list. So its
+// rules stand in groups of neighbouring numbers. The last group has all the rest.
+enum { GROUP_SIZE = 32, GROUP_COUNT = 12, PER_GROUP = 3 };
+
+static uint32_t group_of(int number) {
+    uint32_t group = (uint32_t)number / GROUP_SIZE;
+    return group < GROUP_COUNT ? group : GROUP_COUNT - 1;
+}
+
+/// Decides every call of the group. Those of later groups jump to the returned end.
+static struct sock_filter *write_group(struct sock_filter *code, uint32_t group, const struct mesh_syscall_rule *rules,
+                                       size_t count, int is_deadly) {
+    int is_last = group == GROUP_COUNT - 1;
+    struct sock_filter *end = is_last ? code : code + 2;
+    for (size_t index = 0; index < count; index++) {
+        if (group_of(rules[index].number) == group) end += write_rule(end, &rules[index]);
+    }
+    if (group_of(SYS_clone3) == group) end = write_verdict(end, SYS_clone3, SECCOMP_RET_ALLOW);
+    for (size_t index = 0; is_deadly && index < DEADLY_COUNT; index++) {
+        int number = deadly[index].number;
+        if (group_of(number) == group) end = write_verdict(end, number, SECCOMP_RET_KILL_PROCESS);
+    }
+    *end++ = (struct sock_filter)BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | EPERM);
+    if (is_last) return end;
+    code[0] = (struct sock_filter)BPF_JUMP(BPF_JMP | BPF_JGE | BPF_K, (group + 1) * GROUP_SIZE, 0, 1);
+    code[1] = (struct sock_filter)BPF_STMT(BPF_JMP | BPF_JA, (uint32_t)(end - code - 2));
+    return end;
+}
+
 static int allow(const struct mesh_syscall_rule *rules, size_t count, int is_deadly) {
     static struct sock_filter
-        code[8 + MESH_SYSCALL_RULES_MAXIMUM * PER_RULE_MAXIMUM + 2 * DEADLY_COUNT + 1];
+        code[8 + MESH_SYSCALL_RULES_MAXIMUM * PER_RULE_MAXIMUM + 2 * DEADLY_COUNT + PER_GROUP * GROUP_COUNT];
     if (count > MESH_SYSCALL_RULES_MAXIMUM) {
         errno = E2BIG;
         return -1;
@@ -142,13 +171,9 @@ static int allow(const struct mesh_syscall_rule *rules, size_t count, int is_dea
             errno = EINVAL;
             return -1;
         }
-        size += write_rule(code + size, &rules[index]);
     }
-    struct sock_filter *end = write_verdict(code + size, SYS_clone3, SECCOMP_RET_ALLOW);
-    for (size_t index = 0; is_deadly && index < DEADLY_COUNT; index++) {
-        end = write_verdict(end, deadly[index].number, SECCOMP_RET_KILL_PROCESS);
-    }
-    *end++ = (struct sock_filter)BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | EPERM);
+    struct sock_filter *end = code + size;
+    for (uint32_t group = 0; group < GROUP_COUNT; group++) end = write_group(end, group, rules, count, is_deadly);
     struct sock_fprog program = {.len = (unsigned short)(end - code), .filter = code};
     return hide_clone3() < 0 ? -1 : install(&program, SECCOMP_FILTER_FLAG_LOG);
 }
