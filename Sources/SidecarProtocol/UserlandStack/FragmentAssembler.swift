@@ -100,14 +100,9 @@ extension UDPDatagram {
     ) -> (tuple: FourTuple, data: [UInt8])? {
         let span = bytes.span.bytes
         guard bytes.count >= headerCount, Int(span.uint16(4)) == bytes.count else { return nil }
-        if span.uint16(6) != 0 {
-            var checksum = InternetChecksum()
-            checksum.addPseudoHeader(
-                source: source.number, destination: destination.number,
-                protocol: FlowProtocol.udp.rawValue, count: span.uint16(4))
-            checksum.add(span)
-            guard checksum.value == 0 else { return nil }
-        }
+        guard
+            span.uint16(6) == 0 || InternetChecksum.value(of: span, .udp, from: source, to: destination) == 0
+        else { return nil }
         let tuple = FourTuple(
             source: IPv4Endpoint(source, span.uint16(0)),
             destination: IPv4Endpoint(destination, span.uint16(2)))

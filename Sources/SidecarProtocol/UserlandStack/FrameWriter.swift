@@ -212,12 +212,8 @@ package struct FrameWriter: Sendable {
     private static func checksum(
         _ bytes: [UInt8], _ tuple: FourTuple, _ flowProtocol: FlowProtocol
     ) -> UInt16 {
-        var checksum = InternetChecksum()
-        checksum.addPseudoHeader(
-            source: tuple.source.address.number, destination: tuple.destination.address.number,
-            protocol: flowProtocol.rawValue, count: UInt16(truncatingIfNeeded: bytes.count))
-        checksum.add(bytes.span.bytes)
-        return checksum.value
+        InternetChecksum.value(
+            of: bytes.span.bytes, flowProtocol, from: tuple.source.address, to: tuple.destination.address)
     }
 
     /// `fragment` is the header's field: offset in eights of bytes, and 0x2000 where more follow.

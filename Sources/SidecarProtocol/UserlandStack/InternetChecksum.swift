@@ -9,12 +9,15 @@ package struct InternetChecksum {
         // RFC 1071 §2(B): the sum may be taken in the machine's own order, and of wider words, since
         // one's complement addition carries around.
         let count = bytes.byteCount
-        var native: UInt64 = 0
-        var offset = 0
-        while offset &+ 4 <= count {
-            native &+= UInt64(bytes.unsafeLoadUnaligned(fromByteOffset: offset, as: UInt32.self))
-            offset &+= 4
+        // The span's own loads check their bounds, which keeps the compiler from adding many words at once.
+        var native = bytes.withUnsafeBytes { bytes in
+            var sum: UInt64 = 0
+            for word in 0..<count / 4 {
+                sum &+= UInt64(bytes.loadUnaligned(fromByteOffset: word &* 4, as: UInt32.self))
+            }
+            return sum
         }
+        var offset = count & ~3
         if offset &+ 2 <= count {
             native &+= UInt64(bytes.unsafeLoadUnaligned(fromByteOffset: offset, as: UInt16.self))
             offset &+= 2
@@ -32,14 +35,18 @@ package struct InternetChecksum {
         sum &+= UInt64(words >> 16) &+ UInt64(words & 0xFFFF)
     }
 
-    /// The pseudo-header of TCP and UDP over IPv4 (RFC 9293 §3.1).
-    package mutating func addPseudoHeader(
-        source: UInt32, destination: UInt32, protocol: UInt8, count: UInt16
-    ) {
-        add(source)
-        add(destination)
-        add(UInt16(`protocol`))
-        add(count)
+    /// The `value` of a TCP segment or UDP datagram over IPv4, with its pseudo-header (RFC 9293 §3.1).
+    static func value(
+        of segment: RawSpan, _ flowProtocol: FlowProtocol, from source: IPv4Address,
+        to destination: IPv4Address
+    ) -> UInt16 {
+        var checksum = InternetChecksum()
+        checksum.add(source.number)
+        checksum.add(destination.number)
+        checksum.add(UInt16(flowProtocol.rawValue))
+        checksum.add(UInt16(truncatingIfNeeded: segment.byteCount))
+        checksum.add(segment)
+        return checksum.value
     }
 
     /// What goes into the header. Over bytes that hold a right checksum it is 0.

@@ -60,12 +60,10 @@ package struct UDPDatagram: Equatable, Sendable {
         let count = Int(frame.uint16(start + 4))
         guard count >= UDPDatagram.headerCount, count <= packet.payload.count else { return nil }
         if frame.uint16(start + 6) != 0 {
-            var checksum = InternetChecksum()
-            checksum.addPseudoHeader(
-                source: packet.source.number, destination: packet.destination.number,
-                protocol: FlowProtocol.udp.rawValue, count: UInt16(count))
-            checksum.add(frame.extracting(start..<start + count))
-            guard checksum.value == 0 else { return nil }
+            let checksum = InternetChecksum.value(
+                of: frame.extracting(start..<start + count), .udp, from: packet.source, to: packet.destination
+            )
+            guard checksum == 0 else { return nil }
         }
         sourcePort = frame.uint16(start)
         destinationPort = frame.uint16(start + 2)

@@ -40,6 +40,27 @@ struct FrameTests {
         }
     }
 
+    @Test("a checksum that the kernel left out is written, and no other byte of any frame changes")
+    func offloadedChecksums() {
+        var numbers = SeededNumbers(state: 2)
+        for count in 0...300 {
+            let data = numbers.bytes(count)
+            for (whole, offset) in [
+                (SampleFrames().tcp(data: data), 50), (SampleFrames().udp(data: data), 40),
+            ] {
+                var frame = whole
+                frame.replaceSubrange(offset..<offset + 2, with: numbers.bytes(2))
+                frame.withUnsafeMutableBytes(OffloadedChecksum.complete)
+                #expect(frame == whole)
+
+                let damaged = numbers.mutated(whole)
+                frame = damaged
+                frame.withUnsafeMutableBytes(OffloadedChecksum.complete)
+                #expect(frame.indices.allSatisfy { frame[$0] == damaged[$0] || $0 / 2 == offset / 2 })
+            }
+        }
+    }
+
     // MARK: Reading
 
     @Test("a TCP segment is read with its addresses, numbers and flags")
