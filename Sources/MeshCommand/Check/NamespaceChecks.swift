@@ -1,6 +1,7 @@
 // What the kernel allows: namespaces, and the devices of both datapaths.
 
 import Glibc
+import SidecarProtocol
 
 enum NamespaceChecks {
     static func findings(_ probe: NamespaceProbe) -> [Finding] {
@@ -115,6 +116,11 @@ enum NamespaceChecks {
             return .note(
                 subject, "a TAP device can't be made (\(errorText(code))), \(without)",
                 fix: "as root: modprobe tun")
+        }
+        guard dlopen(StackLaunch.library, RTLD_LAZY) != nil else {
+            return .note(
+                subject, "\(StackLaunch.library) can't be loaded, \(without)",
+                fix: "as root: apt install libslirp0")
         }
         guard status.permissions == 0o666 else {
             return .note(

@@ -16,6 +16,7 @@ protocol SlirpDelegate: AnyObject {
 
 /// libslirp 4.7 with the settings that this network needs. It isn't thread-safe, and neither is this.
 final class SlirpStack {
+    private let library: SlirpLibrary
     private let slirp: OpaquePointer
     let poll: PollMirror
     private let context: Unmanaged<Context>
@@ -35,7 +36,7 @@ final class SlirpStack {
     }
 
     /// Nil where libslirp refuses its settings, which would be a programmer's error.
-    init?(range: MeshRange, poll: PollMirror, delegate: any SlirpDelegate) {
+    init?(_ library: SlirpLibrary, range: MeshRange, poll: PollMirror, delegate: any SlirpDelegate) {
         let context = Unmanaged.passRetained(Context(poll: poll, delegate: delegate))
         var config = SlirpConfig()
         config.version = 4
@@ -51,24 +52,25 @@ final class SlirpStack {
         config.disable_dns = true
         config.disable_dhcp = true
         config.enable_emu = false
-        guard let slirp = slirp_new(&config, context.takeUnretainedValue().callbacks, context.toOpaque())
+        guard let slirp = library.new(&config, context.takeUnretainedValue().callbacks, context.toOpaque())
         else {
             context.release()
             return nil
         }
+        self.library = library
         self.slirp = slirp
         self.poll = poll
         self.context = context
     }
 
     func input(_ frame: UnsafeRawBufferPointer) {
-        slirp_input(slirp, frame.bindMemory(to: UInt8.self).baseAddress, Int32(frame.count))
+        library.input(slirp, frame.baseAddress, Int32(frame.count))
     }
 
     /// Connections to `endpoint` are made to the unix socket at `path` from now on.
     func forward(_ endpoint: IPv4Endpoint, to path: String) {
         var address = networkOrder(endpoint.address)
-        _ = slirp_add_unix(slirp, path, &address, Int32(endpoint.port))
+        _ = library.addUnix(slirp, path, &address, Int32(endpoint.port))
     }
 
     /// Tells the mirror what to wait for. Returns how long at most, in milliseconds.
@@ -78,7 +80,7 @@ final class SlirpStack {
     func prepareToWait(_ change: () -> Void) -> UInt32 {
         poll.beginRound()
         var timeout = UInt32.max
-        slirp_pollfds_fill(
+        library.fillPolls(
             slirp, &timeout,
             { descriptor, events, opaque in Context.of(opaque).poll.want(descriptor, events) },
             context.toOpaque())
@@ -90,7 +92,7 @@ final class SlirpStack {
     /// Serves the timers, and the sockets that the mirror holds as ready. While the workload's TAP takes
     /// nothing more, only the timers.
     func serve(socketsToo: Bool) {
-        slirp_pollfds_poll(
+        library.poll(
             slirp, socketsToo ? 0 : 1,
             { descriptor, opaque in Context.of(opaque).poll.events(of: descriptor) }, context.toOpaque())
         poll.clearReady()

@@ -55,8 +55,9 @@ package final class UserlandStack {
     private static let commandsAtOnce = 2 * Limits.stackQueueMaximum
 
     /// - Parameter listener: where libslirp's connections to virtual addresses arrive; -1 on `veth`.
-    package init?(
-        own: IPv4Address, hardware: HardwareAddress, datapath: WorkloadConfiguration.Datapath,
+    init?(
+        _ library: SlirpLibrary, own: IPv4Address, hardware: HardwareAddress,
+        datapath: WorkloadConfiguration.Datapath,
         flowsMaximum: Int, channel: Int32, tap: Int32, listener: Int32
     ) {
         gate = StackGate(
@@ -68,7 +69,7 @@ package final class UserlandStack {
         self.listener = listener
         epoll = mesh_epoll_create()
         slirp = SlirpStack(
-            range: MeshRange(containing: own.number), poll: PollMirror(epoll: epoll), delegate: self)
+            library, range: MeshRange(containing: own.number), poll: PollMirror(epoll: epoll), delegate: self)
         guard slirp != nil, epoll >= 0 else { return nil }
     }
 

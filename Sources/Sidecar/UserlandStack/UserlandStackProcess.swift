@@ -30,10 +30,15 @@ package enum UserlandStackProcess {
             UserlandStack.log("can't read the TAP's hardware address: error \(errno)")
             return 125
         }
+        let library: SlirpLibrary
+        do { library = try SlirpLibrary() } catch {
+            UserlandStack.log("can't load libslirp: \(error); install the package libslirp0")
+            return 125
+        }
         guard let (listener, flowsMaximum) = confine(forwards: datapath == .slirp) else { return 125 }
         guard
             let stack = UserlandStack(
-                own: own, hardware: hardware, datapath: datapath, flowsMaximum: flowsMaximum,
+                library, own: own, hardware: hardware, datapath: datapath, flowsMaximum: flowsMaximum,
                 channel: channelDescriptor, tap: tapDescriptor, listener: listener)
         else {
             UserlandStack.log("libslirp doesn't start")

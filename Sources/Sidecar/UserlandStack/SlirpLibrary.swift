@@ -1,0 +1,34 @@
+import CSlirp
+import Glibc
+import SidecarProtocol
+
+/// libslirp's functions. Only the user-space stack loads them: with glib they would cost every sidecar a millisecond at its start.
+struct SlirpLibrary {
+    typealias Context = UnsafeMutableRawPointer?
+
+    let new: @convention(c) (UnsafePointer<SlirpConfig>, UnsafePointer<SlirpCb>, Context) -> OpaquePointer?
+    let input: @convention(c) (OpaquePointer, UnsafeRawPointer?, Int32) -> Void
+    let addUnix:
+        @convention(c) (OpaquePointer, UnsafePointer<CChar>, UnsafeMutablePointer<in_addr>, Int32) -> Int32
+    let fillPolls:
+        @convention(c) (OpaquePointer, UnsafeMutablePointer<UInt32>, SlirpAddPollCb, Context) -> Void
+    let poll: @convention(c) (OpaquePointer, Int32, SlirpGetREventsCb, Context) -> Void
+
+    struct Missing: Error, CustomStringConvertible {
+        let description = dlerror().map { String(cString: $0) } ?? StackLaunch.library
+    }
+
+    /// Call it while the host's files are still visible.
+    init() throws(Missing) {
+        guard let library = dlopen(StackLaunch.library, RTLD_NOW) else { throw Missing() }
+        func function<Function>(_ name: String) throws(Missing) -> Function {
+            guard let address = dlsym(library, name) else { throw Missing() }
+            return unsafeBitCast(address, to: Function.self)
+        }
+        new = try function("slirp_new")
+        input = try function("slirp_input")
+        addUnix = try function("slirp_add_unix")
+        fillPolls = try function("slirp_pollfds_fill")
+        poll = try function("slirp_pollfds_poll")
+    }
+}
