@@ -16,6 +16,7 @@
 
 #define _GNU_SOURCE
 #include "loop.h"
+#include "processes.h"
 
 #include <errno.h>
 #include <stddef.h>
@@ -32,6 +33,7 @@ static __thread struct {
     mesh_loop_listener listener;
     void *context;
     int held;
+    int releases_memory;
     struct mesh_readiness ready[CAPACITY];
 } loop;
 
@@ -39,6 +41,10 @@ static __thread struct {
 static const uint64_t OURS = 1ull << 63 | 1ull << 31;
 
 static int wait_for(int epoll, struct epoll_event *events, int capacity, int milliseconds) {
+    if (loop.releases_memory && milliseconds != 0) {
+        loop.releases_memory = 0;
+        mesh_release_start_memory();
+    }
 #ifdef SYS_epoll_wait
     return (int)syscall(SYS_epoll_wait, epoll, events, capacity, milliseconds);
 #else
@@ -112,6 +118,8 @@ int mesh_loop_listen(mesh_loop_listener listener, void *context) {
     loop.held = 0;
     return 0;
 }
+
+void mesh_loop_release_memory(void) { loop.releases_memory = 1; }
 
 int mesh_loop_want(int descriptor, uint32_t events, int is_known) {
     if (events == 0) {

@@ -29,6 +29,6 @@ package final class IdleMemory {
         let rest = lastWork + IdleMemory.pause - .now()
         guard rest <= .zero else { return look(in: rest) }
         isScheduled = false
-        mesh_release_start_memory()
+        mesh_loop_release_memory()
     }
 }

@@ -15,3 +15,6 @@ int mesh_loop_want(int descriptor, uint32_t events, int is_known);
 
 /// Tells the listener of all that the kernel has by now, up to a hundred. Returns of how many sockets.
 int mesh_loop_catch_up(void);
+
+/// Has this thread's event loop call `mesh_release_start_memory` just before its next wait: the way there maps megabytes of code.
+void mesh_loop_release_memory(void);

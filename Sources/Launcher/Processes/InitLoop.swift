@@ -30,18 +30,12 @@ struct InitLoop {
 
     mutating func run() -> Never {
         guard let signals = try? InheritedSignals.descriptor() else { _exit(ExitCode.ownFailure) }
-        // What only the start needed is given back once nothing has come for a while: until then the processors are the
-        // program's.
-        var patience: Int32 = 1_000
         while true {
             let listeners = agents.listeners
             var polled = ([signals, channel] + listeners + ordered.connections).map {
                 pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
             }
-            if poll(&polled, nfds_t(polled.count), patience) == 0 {
-                mesh_release_start_memory()
-                patience = -1
-            }
+            IdlePoll.wait(for: &polled, milliseconds: -1)
             // Signals first: an order may be the echo of one of them.
             takeSignals(signals)
             if polled[1].revents != 0 { takeOrder(signals) }

@@ -113,7 +113,7 @@ final class Supervisor {
                 polled.replaceSubrange(
                     11..., with: group.descriptors.map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) })
             }
-            poll(&polled, nfds_t(polled.count), timeout())
+            IdlePoll.wait(for: &polled, milliseconds: timeout())
             // Messages first: a process that has ended said why before.
             if polled[1].revents != 0 { takeBuilderReports() }
             if polled[2].revents != 0 { takeInitReports() }

@@ -19,6 +19,11 @@ enum Processes {
     /// Private memory that can't be shared with other processes of its kind, in bytes.
     static func memory(of process: Int) -> Int { (numbers("RssAnon", of: process).first ?? 0) * 1024 }
 
+    /// Bytes of executables and libraries that are mapped at the moment.
+    static func mappedBytes(of process: Int) -> Int? {
+        numbers("RssFile", of: process).first.map { $0 * 1024 }
+    }
+
     static func isAlive(_ process: Int) -> Bool {
         let state = field("State", of: process)
         return state != nil && state?.hasPrefix("Z") != true
