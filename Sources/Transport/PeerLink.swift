@@ -167,8 +167,10 @@ package final class PeerLink {
     static let outputBytesMaximum = 128 << 10
     /// It takes more again below this.
     static let outputBytesLow = 32 << 10
-    /// A bulk stream's turn.
-    static let turnBytes = 64 << 10
+    /// A bulk stream's turn. It fits into one record, and that into one of the kernel's largest packets; 64 KiB would need two of each.
+    static let turnBytes = 65_000
+    /// The best size of a large `write`.
+    package static let writeBytes = 4 * turnBytes
     /// Buffers above this are given back when idle.
     static let retainedBytes = 32 << 10
 

@@ -136,7 +136,7 @@ final class FlowSocket: WorkloadFlow, SocketUser {
                 return events.watchAgain(socket, room: watchesRoom)
             }
             rounds += 1
-            switch events.read(socket) {
+            switch events.read(socket, atMost: PeerLink.writeBytes) {
             case .bytes(let bytes, let isAll):
                 if isAll, !hasEnd { hasInput = false }
                 guard let link else { return }

@@ -104,7 +104,7 @@ extension Session {
         let body = plaintext.slice(range)
         switch type {
         case .data: return try readData(header.stream, body, range, at: now.monotonic)
-        case .datagram: return try readDatagram(header.stream, body, range)
+        case .datagram: return try readDatagram(header.stream, body, range, at: now.monotonic)
         case .end: return try readEnd(header.stream)
         case .credit: return try readCredit(header.stream, body)
         case .ping: try readPing(body)
@@ -174,15 +174,17 @@ extension Session {
         guard !stream.hasReceivedEnd, !stream.isDatagram else { throw .unexpectedStream(id) }
         guard stream.window.receive(body.count, at: now) else { throw .creditExceeded(id) }
         guard !body.isEmpty else { return nil }
+        arrivals.note(id, at: now)
         guard let permit = stream.permit else { return hold(stream, body.count) { $0.bytes += body } }
         guard permit.admitReceived(body.count) else { return refuse(stream, .policy) }
         return .data(id, range)
     }
 
     private func readDatagram(
-        _ id: StreamID, _ body: UnsafeRawBufferPointer, _ range: Range<Int>
+        _ id: StreamID, _ body: UnsafeRawBufferPointer, _ range: Range<Int>, at now: MonotonicTime
     ) throws(SessionError) -> SessionEvent? {
         guard let stream = try stream(id) else { return nil }
+        arrivals.note(id, at: now)
         guard stream.isDatagram, body.count <= Limits.datagramBytesMaximum else {
             throw .unexpectedStream(id)
         }

@@ -66,6 +66,7 @@ package final class Session {
     var lastRemoteStream: UInt32 = 0
     var heldByteCount = 0
     var windowGrowth = 0
+    var arrivals = StreamArrivals()
 
     /// Handshake messages, as they go on the wire.
     var rawOutput: [UInt8] = []
@@ -178,9 +179,10 @@ package final class Session {
         let growth = stream.window.growth
         let grant = stream.window.take(
             count, at: now, roundTrip: clocks.shortestRoundTrip,
-            growthRoom: Limits.sessionWindowGrowthBytesMaximum - windowGrowth)
-        guard grant > 0 else { return }
+            growthRoom: Limits.sessionWindowGrowthBytesMaximum - windowGrowth,
+            isAlone: arrivals.isAlone(id, at: now))
         windowGrowth += stream.window.growth - growth
+        guard grant > 0 else { return }
         withUnsafeBytes(of: UInt32(truncatingIfNeeded: grant).bigEndian) {
             pending.append(.credit, id, $0)
         }

@@ -44,9 +44,17 @@ package struct HeldPayload {
 ///   speed, as TCP's slow start does, and a slow reader never holds more than it began with.
 ///
 ///   The round trip is the shortest that was measured. One measured under load contains the queues that
-///   the window itself fills, and windows that grow by it fill longer queues: on one host, where small
-///   windows lose no speed, the requests beside a bulk stream then waited several times as long.
+///   the window itself fills, and windows that grow by it fill longer queues, in which the requests beside
+///   a bulk stream wait.
+///
+///   On a short path the processes wait longer for a processor than the bytes travel, and a small window
+///   leaves them idle in turns. So a stream that has its session to itself may borrow enough for that delay.
+///   It repays the loan, by returning less credit, as soon as another stream receives something.
 struct ReceiveWindow {
+    private static let schedulingDelay = MonotonicTime.Span.milliseconds(2)
+
+    /// The part of `byteCount` that the round trip doesn't need.
+    private var loan = 0
     private(set) var byteCount = Limits.streamWindowInitialBytes
     /// What the peer may still send.
     private(set) var credit = Limits.streamWindowInitialBytes
@@ -75,26 +83,51 @@ struct ReceiveWindow {
     /// - Parameters:
     ///   - roundTrip: the shortest; without it nothing grows.
     ///   - growthRoom: by how much the windows of the session may still grow.
+    ///   - isAlone: no other stream of the session is receiving.
     /// - Returns: the credit to return now, 0 for none yet.
     mutating func take(
-        _ count: Int, at now: MonotonicTime, roundTrip: MonotonicTime.Span?, growthRoom: Int
+        _ count: Int, at now: MonotonicTime, roundTrip: MonotonicTime.Span?, growthRoom: Int,
+        isAlone: Bool = false
     ) -> Int {
         taken += max(0, min(count, waitingByteCount))
         guard taken >= byteCount / 2 else { return 0 }
         takenInEpoch += taken
         var grant = taken
         taken = 0
+        if !isAlone, loan > 0 {
+            let repaid = min(loan, grant)
+            (loan, grant, byteCount) = (loan - repaid, grant - repaid, byteCount - repaid)
+        }
         if takenInEpoch >= byteCount {
-            if let roundTrip, now - epochStart <= roundTrip * 2, byteCount <= growthRoom,
-                byteCount < Limits.streamWindowMaximumBytes
-            {
-                grant += byteCount
-                byteCount *= 2
+            let added = min(byteCount, Limits.streamWindowMaximumBytes - byteCount)
+            if let roundTrip, added <= growthRoom {
+                let isNeeded = now - epochStart <= roundTrip * 2
+                if isNeeded || isAlone && now - epochStart <= ReceiveWindow.schedulingDelay {
+                    loan = isNeeded ? 0 : loan + added
+                    grant += added
+                    byteCount += added
+                }
             }
             takenInEpoch = 0
             epochStart = now
         }
         credit += grant
         return grant
+    }
+}
+
+/// Tells whether one stream has a session's incoming traffic to itself.
+struct StreamArrivals {
+    private static let quiet = MonotonicTime.Span.milliseconds(100)
+
+    private var last: StreamID?
+    private var since = MonotonicTime(nanoseconds: 0)
+
+    mutating func note(_ id: StreamID, at now: MonotonicTime) {
+        if id != last { (last, since) = (id, now) }
+    }
+
+    func isAlone(_ id: StreamID, at now: MonotonicTime) -> Bool {
+        id == last && now - since >= StreamArrivals.quiet
     }
 }

@@ -160,8 +160,8 @@ package final class SocketEvents {
     }
 
     /// The buffer is used again for the next read, once nobody else has it any more.
-    package func read(_ socket: Int32) -> Input {
-        read { room in recv(socket, room.baseAddress, room.count, Int32(MSG_DONTWAIT)) }
+    package func read(_ socket: Int32, atMost most: Int = .max) -> Input {
+        read(atMost: most) { room in recv(socket, room.baseAddress, room.count, Int32(MSG_DONTWAIT)) }
     }
 
     /// The same of a unix socket that doesn't block, with the descriptors that came.
@@ -177,9 +177,9 @@ package final class SocketEvents {
         }
     }
 
-    private func read(_ receive: (UnsafeMutableRawBufferPointer) -> Int) -> Input {
-        let limit = readBytes
-        buffer.clear(minimumCapacity: limit)
+    private func read(atMost most: Int = .max, _ receive: (UnsafeMutableRawBufferPointer) -> Int) -> Input {
+        let limit = min(readBytes, most)
+        buffer.clear(minimumCapacity: readBytes)
         var failure: Int32 = 0
         let count = buffer.writeWithUnsafeMutableBytes(minimumWritableBytes: limit) { room in
             while true {

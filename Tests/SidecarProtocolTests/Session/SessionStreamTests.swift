@@ -153,6 +153,57 @@ struct SessionStreamTests {
         }
     }
 
+    @Test("a quick stream borrows a larger window while it is alone, and repays it beside another")
+    func loan() throws {
+        let pair = try SessionPair.established()
+        let (bulk, other) = (pair.openStream(), pair.openStream())
+        let receiver: Session = pair.ends[1].session
+        var total = 0
+        /// A gigabyte a second. Returns the window after it.
+        func run(besideOther: Bool) -> Int? {
+            for _ in 0..<100 {
+                if besideOther { pair.send([1], on: other, from: 0) }
+                pair.advance(MonotonicTime.Span(nanoseconds: 100_000))
+                send(Array(large[..<100_000]), on: bulk, from: 0, in: pair)
+                total += 100_000
+            }
+            return receiver.streams[bulk.number]?.window.byteCount
+        }
+        #expect(run(besideOther: false) == Limits.streamWindowInitialBytes)
+        pair.advance(.milliseconds(100))
+        #expect(run(besideOther: false) == 2 << 20)
+        #expect(run(besideOther: true) == Limits.streamWindowInitialBytes)
+        #expect(receiver.windowGrowth == 0)
+        #expect(pair.ends[1].payload[bulk.number]?.count == total)
+        #expect(pair.ends.allSatisfy { $0.error == nil })
+    }
+
+    @Test(
+        "a window that grows and shrinks at random keeps its bounds, and never leaves its sender without credit"
+    )
+    func randomLoans() {
+        var numbers = SeededRandom(seed: 47)
+        var window = ReceiveWindow()
+        var now = MonotonicTime(nanoseconds: 1)
+        var (credit, waiting) = (window.credit, 0)
+        for step in 0..<20_000 {
+            now = now + MonotonicTime.Span(nanoseconds: .random(in: 1...400_000, using: &numbers))
+            let sent = Int.random(in: 0...credit, using: &numbers)
+            let isWithin = window.receive(sent, at: now)
+            waiting += sent
+            let taken = step % 3 == 0 ? waiting : Int.random(in: 0...waiting, using: &numbers)
+            let roundTrip = MonotonicTime.Span(nanoseconds: step < 19_000 ? 0 : 300_000)
+            credit +=
+                window.take(taken, at: now, roundTrip: roundTrip, growthRoom: .max, isAlone: step % 53 < 40)
+                - sent
+            waiting -= taken
+            #expect(isWithin && window.waitingByteCount == waiting && credit + waiting > 0)
+            #expect(
+                (Limits.streamWindowInitialBytes...Limits.streamWindowMaximumBytes).contains(window.byteCount)
+            )
+        }
+    }
+
     @Test("windows of one session stop growing at the session's limit")
     func growthOfSession() throws {
         var window = ReceiveWindow()
