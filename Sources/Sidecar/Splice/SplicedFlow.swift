@@ -103,7 +103,8 @@ final class SplicedFlow: WorkloadFlow {
                 let isAdmitted =
                     from === caller ? permit.admitReceived(count) : permit.admitSent(count)
                 guard isAdmitted else { return end(.policy) }
-                pass(UnsafeRawBufferPointer(rebasing: room[..<count]), to: to)
+                let isLast = from.hasEnd && count < room.count && from.hasShutDown
+                pass(UnsafeRawBufferPointer(rebasing: room[..<count]), to: to, isLast: isLast)
             } else if count == 0 {
                 from.hasInput = false
                 ended(from, to)
@@ -116,8 +117,9 @@ final class SplicedFlow: WorkloadFlow {
         }
     }
 
-    private func pass(_ bytes: UnsafeRawBufferPointer, to end: SplicedSocket) {
-        let flags = Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT)
+    /// - Parameter isLast: a FIN follows at once, and leaves in one packet with these bytes.
+    private func pass(_ bytes: UnsafeRawBufferPointer, to end: SplicedSocket, isLast: Bool) {
+        let flags = Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT) | (isLast ? Int32(MSG_MORE) : 0)
         let sent = send(end.descriptor, bytes.baseAddress, bytes.count, flags)
         guard sent < bytes.count else { return }
         guard sent >= 0 || errno == EAGAIN || errno == EINTR else { return fail(end) }
@@ -217,6 +219,12 @@ private final class SplicedSocket: SocketUser {
     var watchesRoom = false
     /// What it hasn't taken yet.
     var unsent = PortProxyBuffer()
+
+    /// Whether its program has ended its half in order. `hasEnd` may also stand for a reset, or for an earlier socket's end.
+    var hasShutDown: Bool {
+        var source = pollfd(fd: descriptor, events: Int16(SocketEvents.ended), revents: 0)
+        return poll(&source, 1, 0) == 1 && source.revents & Int16(POLLERR) == 0
+    }
 
     func ready(_ events: UInt32) { flow.ready(self, events) }
 }

@@ -31,6 +31,25 @@ struct SplicedFlowTests {
         }
     }
 
+    @Test(
+        "a program's last bytes arrive before its end or its reset, if both are read in one turn",
+        arguments: [true, false])
+    func lastBytes(isReset: Bool) async throws {
+        try await withPair(isJoined: false) { pair in
+            pair.callee.send("goodbye")
+            if isReset { pair.callee.abort() } else { pair.callee.shutDownOutput() }
+            await pair.run { $0.lend() }
+            #expect(pair.caller.receive(7) == "goodbye")
+            if isReset {
+                #expect(pair.caller.receiveError() == ECONNRESET)
+            } else {
+                #expect(pair.caller.receive(1) == "")
+                pair.caller.send("late")
+                #expect(pair.callee.receive(4) == "late")
+            }
+        }
+    }
+
     @Test("a program that speaks first is heard once the connection has come")
     func calleeFirst() async throws {
         try await withPair(isJoined: false) { pair in
