@@ -5,7 +5,7 @@ import Primitives
 import SidecarProtocol
 
 struct LaunchPlan {
-    var configuration: WorkloadConfiguration
+    @Boxed var configuration: WorkloadConfiguration
     /// What the program gets, byte for byte; the configuration has what others are told of it.
     var command: [SystemText]
     /// The config file's real path.
@@ -25,7 +25,7 @@ struct LaunchPlan {
     var environment: [SystemText]
     var workingFolder: SystemText?
     /// Where its program is one of an image.
-    var image: ImagePlan?
+    @Boxed var image: ImagePlan?
     /// Of several programs those with images of their own, but for the one whose image is the workload's.
     var parts: [ImagePart] = []
     /// What it gets in place of SIGTERM.

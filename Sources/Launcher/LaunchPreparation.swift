@@ -325,7 +325,8 @@ extension LaunchPlan {
         }
         try image.refuseHiddenVolumes(masks)
         self.image = image
-        self.image?.rights.isAlone = identity.writer == .anybody
+        let isAlone = identity.writer == .anybody
+        self.image?.rights.isAlone = isAlone
         stopSignal = image.program.stopSignal
         workingFolder = SystemText(image.program.folder)
         environment = image.environment(hasState: configuration.hasState)

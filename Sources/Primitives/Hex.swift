@@ -13,10 +13,10 @@ extension Collection<UInt8> {
     }
 }
 
-package enum Hex {
+@usableFromInline package enum Hex {
     /// - Parameter value: 0 to 15.
-    package static func digit(_ value: UInt8) -> UInt8 {
-        value < 10 ? UInt8(ascii: "0") + value : UInt8(ascii: "a") - 10 + value
+    @inlinable package static func digit(_ value: UInt8) -> UInt8 {
+        value &+ (value < 10 ? UInt8(ascii: "0") : UInt8(ascii: "a") - 10)
     }
 }
 

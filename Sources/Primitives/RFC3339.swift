@@ -8,23 +8,21 @@ extension WallTime {
         let (days, ofDay) = WallTime.floorDivide(clamped, 86_400_000)
         let (year, month, day) = WallTime.civil(daysSinceEpoch: days)
         let seconds = ofDay / 1000
-        var out: [UInt8] = []
-        out.reserveCapacity(24)
-        WallTime.append(year, digits: 4, to: &out)
-        out.append(UInt8(ascii: "-"))
-        WallTime.append(month, digits: 2, to: &out)
-        out.append(UInt8(ascii: "-"))
-        WallTime.append(day, digits: 2, to: &out)
-        out.append(UInt8(ascii: "T"))
-        WallTime.append(seconds / 3600, digits: 2, to: &out)
-        out.append(UInt8(ascii: ":"))
-        WallTime.append(seconds / 60 % 60, digits: 2, to: &out)
-        out.append(UInt8(ascii: ":"))
-        WallTime.append(seconds % 60, digits: 2, to: &out)
-        out.append(UInt8(ascii: "."))
-        WallTime.append(ofDay % 1000, digits: 3, to: &out)
-        out.append(UInt8(ascii: "Z"))
-        return String(decoding: out, as: UTF8.self)
+        return String(unsafeUninitializedCapacity: 24) { text in
+            var count = 0
+            func add(_ number: Int64, digits: Int, _ mark: Unicode.Scalar) {
+                count = number.magnitude.writeDigits(into: text, at: count, width: digits) + 1
+                text[count - 1] = UInt8(ascii: mark)
+            }
+            add(year, digits: 4, "-")
+            add(month, digits: 2, "-")
+            add(day, digits: 2, "T")
+            add(seconds / 3600, digits: 2, ":")
+            add(seconds / 60 % 60, digits: 2, ":")
+            add(seconds % 60, digits: 2, ".")
+            add(ofDay % 1000, digits: 3, "Z")
+            return count
+        }
     }
 
     /// The proleptic Gregorian date of a day counted from 1970-01-01. Years are counted from March, so
@@ -43,9 +41,5 @@ extension WallTime {
     private static func floorDivide(_ value: Int64, _ divisor: Int64) -> (Int64, Int64) {
         let (quotient, remainder) = value.quotientAndRemainder(dividingBy: divisor)
         return remainder < 0 ? (quotient - 1, remainder + divisor) : (quotient, remainder)
-    }
-
-    private static func append(_ number: Int64, digits: Int, to out: inout [UInt8]) {
-        number.magnitude.appendDigits(to: &out, width: digits)
     }
 }

@@ -5,6 +5,8 @@
 public struct TimerQueue<Name: Hashable, Time: Comparable> {
     @usableFromInline var heap: [(time: Time, name: Name)] = []
     @usableFromInline var deadlines: [Name: Time] = [:]
+    /// Whether the heap's first entry may have been moved or removed. It is asked for far more often than it changes.
+    @usableFromInline var mayBeStale = false
 
     @inlinable public init() {}
 
@@ -19,14 +21,16 @@ public struct TimerQueue<Name: Hashable, Time: Comparable> {
     }
 
     @inlinable public mutating func set(_ name: Name, at time: Time) {
-        guard deadlines[name] != time else { return }
-        deadlines[name] = time
+        guard deadlines.updateValue(time, forKey: name) != time else { return }
+        mayBeStale = mayBeStale || heap.first?.name == name
         heap.append((time, name))
         siftUp(heap.count - 1)
         if heap.count > 64, heap.count > deadlines.count * 4 { rebuild() }
     }
 
-    @inlinable public mutating func remove(_ name: Name) { deadlines[name] = nil }
+    @inlinable public mutating func remove(_ name: Name) {
+        if deadlines.removeValue(forKey: name) != nil, heap.first?.name == name { mayBeStale = true }
+    }
 
     /// Takes the earliest name whose deadline isn't after `now`.
     @inlinable public mutating func popDue(at now: Time) -> Name? {
@@ -34,10 +38,13 @@ public struct TimerQueue<Name: Hashable, Time: Comparable> {
         guard let first = heap.first, first.time <= now else { return nil }
         removeFirst()
         deadlines[first.name] = nil
+        mayBeStale = true
         return first.name
     }
 
     @inlinable mutating func dropStale() {
+        guard mayBeStale else { return }
+        mayBeStale = false
         while let first = heap.first, deadlines[first.name] != first.time { removeFirst() }
     }
 
@@ -51,7 +58,7 @@ public struct TimerQueue<Name: Hashable, Time: Comparable> {
         var parent = 0
         while true {
             var least = parent
-            for child in [2 * parent + 1, 2 * parent + 2]
+            for child in 2 * parent + 1...2 * parent + 2
             where child < heap.count && heap[child].time < heap[least].time { least = child }
             if least == parent { return }
             heap.swapAt(parent, least)

@@ -170,7 +170,9 @@ package struct JSONWriter: Sendable {
     private mutating func quote(_ text: UnsafeBufferPointer<UInt8>) {
         bytes.append(UInt8(ascii: "\""))
         defer { bytes.append(UInt8(ascii: "\"")) }
-        guard text.contains(where: JSONWriter.isEscaped) else { return bytes.append(contentsOf: text) }
+        // Without an early exit the compiler checks many bytes at once.
+        let found = text.reduce(UInt8(0)) { $0 | (JSONWriter.isEscaped($1) ? 1 : 0) }
+        guard found != 0 else { return bytes.append(contentsOf: text) }
         for byte in text { JSONWriter.isEscaped(byte) ? escape(byte) : bytes.append(byte) }
     }
 

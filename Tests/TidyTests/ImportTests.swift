@@ -84,7 +84,8 @@ struct ImportTests {
     @Test("nothing is public, and nothing is built with unchecked arithmetic")
     func accessStaysInThePackage() {
         // Generic code becomes a module's own, and as quick, only where it is public.
-        for file in SourceTree.sources where file.path != "Sources/Primitives/TimerQueue.swift" {
+        let generic = ["Sources/Primitives/Boxed.swift", "Sources/Primitives/TimerQueue.swift"]
+        for file in SourceTree.sources where !generic.contains(file.path) {
             let lines = file.code.lines(holding: "public")
             #expect(lines.isEmpty, "\(file.path):\(lines.first ?? 0): use `package` instead of `public`")
         }

@@ -65,7 +65,7 @@ package struct ComposeWorkload: Sendable {
     package let service: String
     package let file: String
     package let line: Int
-    package var configuration: WorkloadConfiguration
+    @Boxed package var configuration: WorkloadConfiguration
     /// How long it may take to end; nil where the file says nothing.
     package var patience: MonotonicTime.Span?
     package var limits: [Preparation.Limit] = []

@@ -5,7 +5,7 @@ import Primitives
 import SidecarProtocol
 
 struct ImagePreparation {
-    var configuration: WorkloadConfiguration
+    @Boxed var configuration: WorkloadConfiguration
     let paths: MeshPaths
     let account: Account
     let programs: Programs

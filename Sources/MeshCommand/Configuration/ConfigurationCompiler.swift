@@ -1,10 +1,11 @@
 // From a config file to a `WorkloadConfiguration`, or to everything that is wrong with it.
 
+import Primitives
 import SidecarProtocol
 
 /// A configuration, and which keys its file names; the others have their defaults.
 package struct CompiledConfiguration {
-    package let configuration: WorkloadConfiguration
+    @Boxed package private(set) var configuration: WorkloadConfiguration
     package let keys: Set<String>
     /// What can be used, and may not mean what its writer thinks.
     package let notes: [ConfigurationProblem]

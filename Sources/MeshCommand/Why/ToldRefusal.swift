@@ -1,5 +1,6 @@
 // One refusal in words: what was tried, why it wasn't to be, and what to do.
 
+import Primitives
 import SidecarProtocol
 
 struct ToldRefusal {
@@ -10,7 +11,7 @@ struct ToldRefusal {
     var time: String
     var count = 1
     /// The callee's configuration, where it runs on this host or the domain keeps it.
-    var callee: WorkloadConfiguration?
+    @Boxed var callee: WorkloadConfiguration?
     /// No program has tried it: the sidecars have settled it beforehand, by a line of `calls`.
     var isForeseen = false
     /// Nil for this one.

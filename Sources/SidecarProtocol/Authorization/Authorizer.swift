@@ -28,7 +28,8 @@ package struct Decision: Hashable, Sendable {
 /// What one sidecar decides by. Every change raises the gate's epoch.
 package struct Authorizer {
     package let gate: DecisionGate
-    private(set) var configuration: WorkloadConfiguration
+    @Boxed private(set) var configuration: WorkloadConfiguration
+    private var rules: ConfiguredRules
     /// Where the program listens, for a configuration that doesn't say.
     private(set) var found: [ServicePort] = []
     /// This sidecar's own end of validity and policy head; nil before its first certificate.
@@ -40,19 +41,14 @@ package struct Authorizer {
         var notAfter: WallTime
         /// The newest policy that the own certificate says there is: nothing older is decided by.
         var head: PolicyHead
-        var subject: PolicySubject
+        @Boxed var subject: PolicySubject
         /// Of the domain, whose id stands for the head before any policy.
         var domain: TrustDomainID
     }
 
     /// The other end of a flow, as its session proves it.
     struct Peer: Hashable {
-        /// In a box of its own, since a peer is copied at each flow, and a subject has many parts.
-        private var kept: Kept
-        var subject: PolicySubject {
-            get { kept.subject }
-            set { kept = Kept(newValue) }
-        }
+        @Boxed var subject: PolicySubject
         /// The end of its certificate, the allowed skew included.
         var notAfter: WallTime
         /// The head that it last stated, and when.
@@ -63,33 +59,18 @@ package struct Authorizer {
         /// A lease after it last did; before, a lease after the session began.
         var leaseEnd: MonotonicTime
 
-        var workload: WorkloadName { kept.subject.workload }
-
-        init(
-            subject: PolicySubject, notAfter: WallTime, head: PolicyHead? = nil,
-            statedAt: MonotonicTime = MonotonicTime(nanoseconds: 0), hasAgreed: Bool = false,
-            leaseEnd: MonotonicTime
-        ) {
-            kept = Kept(subject)
-            (self.notAfter, self.head, self.statedAt) = (notAfter, head, statedAt)
-            (self.hasAgreed, self.leaseEnd) = (hasAgreed, leaseEnd)
-        }
-
-        private final class Kept: Hashable {
-            let subject: PolicySubject
-            init(_ subject: PolicySubject) { self.subject = subject }
-            static func == (left: Kept, right: Kept) -> Bool { left.subject == right.subject }
-            func hash(into hasher: inout Hasher) { hasher.combine(subject) }
-        }
+        var workload: WorkloadName { subject.workload }
     }
 
     package init(configuration: WorkloadConfiguration, gate: DecisionGate) {
         self.configuration = configuration
         self.gate = gate
+        rules = ConfiguredRules(configuration)
     }
 
     mutating func adopt(_ configuration: WorkloadConfiguration) {
         self.configuration = configuration
+        rules = ConfiguredRules(configuration)
         gate.raise()
     }
 
@@ -98,7 +79,7 @@ package struct Authorizer {
         gate.raise()
     }
 
-    var serves: [ServicePort] { configuration.servesWhatListens ? found : configuration.servesNamed }
+    var serves: [ServicePort] { rules.serves ?? found }
 
     mutating func adopt(_ standing: Standing) {
         guard standing != self.standing else { return }
@@ -125,9 +106,25 @@ package struct Authorizer {
 
     /// Whether the own certificate knows of a policy that isn't here.
     var isBehind: Bool {
-        guard let standing, let held = heads.first else { return false }
+        guard let standing else { return false }
+        guard policy != nil else { return standing.head.epoch > 0 }
+        guard let held = heads.first else { return false }
         if standing.head.epoch == held.epoch { return held.epoch > 0 && !heads.contains(standing.head) }
         return standing.head.epoch > held.epoch
+    }
+}
+
+/// The parts of a config that each flow is checked against, with the rules' names as records print them.
+private struct ConfiguredRules {
+    let calls: [(WorkloadConfiguration.Call, name: String)]
+    let accepts: [(WorkloadConfiguration.Accept, name: String)]
+    /// Nil where the program's listeners decide.
+    let serves: [ServicePort]?
+
+    init(_ configuration: WorkloadConfiguration) {
+        calls = configuration.calls.enumerated().map { ($1, "calls[\($0)] \($1.spelling)") }
+        accepts = configuration.accepts.enumerated().map { ($1, "accepts[\($0)] \($1.from)") }
+        serves = configuration.servesWhatListens ? nil : configuration.servesNamed
     }
 }
 
@@ -158,9 +155,9 @@ extension Authorizer {
 
     /// By `calls` alone, which name a workload and perhaps a port.
     func mayName(_ target: WorkloadName, port: UInt16) -> Decision {
-        for (index, call) in configuration.calls.enumerated()
+        for (call, name) in rules.calls
         where call.target == target && (call.port == nil || call.port == port) {
-            return .allow("calls[\(index)] \(call.spelling)")
+            return .allow(name)
         }
         return .deny("no rule in calls")
     }
@@ -171,20 +168,20 @@ extension Authorizer {
         guard serves.contains(port) || caller == .gateway && configuration.gatewayPorts.contains(port) else {
             return .deny("not in serves")
         }
-        for (index, accept) in configuration.accepts.enumerated()
+        for (accept, name) in rules.accepts
         where accept.from.matches(caller) && (accept.ports.isEmpty || accept.ports.contains(port.port)) {
-            return .allow("accepts[\(index)] \(accept.from)")
+            return .allow(name)
         }
         return caller == configuration.workload ? .allow("its own identity") : .deny("no rule in accepts")
     }
 
     /// What the policy takes away of what a configuration allows.
     func decide(
-        _ question: PolicyQuestion, onTopOf named: Decision, at now: Now
+        _ question: @autoclosure () -> PolicyQuestion, onTopOf named: Decision, at now: Now
     ) -> Decision {
         if isBehind { return .deny("policy \(standing?.head.epoch ?? 0) hasn't come yet") }
         guard let policy else { return named }
-        let (verdict, audited) = policy.verdict(question, at: now)
+        let (verdict, audited) = policy.verdict(question(), at: now)
         guard verdict.isAllowed else { return .deny(verdict.rule ?? "policy", verdict.reason) }
         var rule = named.rule
         if let allowing = verdict.rule { rule += ", \(allowing)" }

@@ -9,7 +9,7 @@ package enum Rehearsal {
 
     /// What one sidecar decides by, as it tells.
     package struct End {
-        package var configuration: WorkloadConfiguration
+        @Boxed package var configuration: WorkloadConfiguration
         /// The end of its certificate, and its policy head; nil before it has one.
         package var standing: (notAfter: WallTime, head: PolicyHead)?
         /// What its certificate says of it; where nil, its name alone is known.

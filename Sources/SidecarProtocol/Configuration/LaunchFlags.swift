@@ -5,7 +5,7 @@ import Primitives
 
 package struct LaunchFlags: Hashable, Sendable {
     /// What the flags say, over an empty configuration.
-    private var values: WorkloadConfiguration
+    @Boxed private var values: WorkloadConfiguration
     /// The keys of one value that a flag gave.
     private var given: Set<String> = []
     /// Words stood after `--`.
@@ -29,6 +29,8 @@ package struct LaunchFlags: Hashable, Sendable {
 
     /// Single values stand before the file's; lists extend it.
     package func extend(_ configuration: inout WorkloadConfiguration) {
+        // Most launches have a file alone, and building the table of keys takes a millisecond.
+        guard !given.isEmpty || values != LaunchFlags.empty else { return }
         for key in LaunchFlags.keys where key.isList || given.contains(key.name) {
             key.extend(values, &configuration)
         }

@@ -9,9 +9,9 @@ package struct CanaryPair: Sendable {
     package struct Canary: Sendable {
         package let instance: InstanceID
         package let credential: Credential
-        package let configuration: WorkloadConfiguration
+        @Boxed package private(set) var configuration: WorkloadConfiguration
         /// The configuration without the permission for the canary flows.
-        package let withdrawn: WorkloadConfiguration
+        @Boxed package private(set) var withdrawn: WorkloadConfiguration
     }
 
     package let caller: Canary

@@ -1,8 +1,10 @@
 // Decides which range of addresses a launch has. A workload keeps its range, since people write addresses into files such as
 // pg_hba.conf.
 
+import Primitives
+
 package struct RangeChoice {
-    package var configuration: WorkloadConfiguration
+    @Boxed package var configuration: WorkloadConfiguration
     /// The range of its last launch on this host.
     package var kept: MeshRange?
     /// Whether it ran under a release that had the original range alone.

@@ -18,7 +18,7 @@ package struct Remedy: Hashable, Sendable, CustomStringConvertible {
         package var port: UInt16
         package var flowProtocol: FlowProtocol
         /// The callee's configuration, where it is at hand.
-        package var callee: WorkloadConfiguration?
+        @Boxed package var callee: WorkloadConfiguration?
 
         package init(
             rule: String, direction: FlowDirection, source: WorkloadName?, destination: WorkloadName?,

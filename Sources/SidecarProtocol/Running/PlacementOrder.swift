@@ -13,7 +13,7 @@ import Primitives
 package struct PlacementOrder: Hashable, Sendable {
     package enum Subject: Hashable, Sendable {
         /// - turn: another number starts its programs anew.
-        case run(WorkloadSpec, isStopped: Bool, turn: UInt64)
+        indirect case run(WorkloadSpec, isStopped: Bool, turn: UInt64)
         case remove(WorkloadName)
         /// `open`, `cordoned` or `drained`, and labels that `hosts:` can name.
         case host(String, duty: String, labels: [String: String])

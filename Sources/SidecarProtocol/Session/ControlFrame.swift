@@ -95,11 +95,11 @@ package enum ControlFrame: Hashable, Sendable {
     case calls(CallInterest)
     /// The same, as a question with a number: where does the program listen at this moment?
     case ask(CallInterest, UInt64)
-    case verdicts(Verdicts)
+    indirect case verdicts(Verdicts)
     /// The sender's policy head; renews the lease of every permit of the session.
     case head(PolicyHead)
     /// A policy on its way, asked for by its head, and beacons.
-    case policy(PolicyMessage)
+    indirect case policy(PolicyMessage)
     /// Number of the sender's trust bundle: whether a rotation has reached it.
     case bundle(UInt64)
     /// Another port of the callee's workload than was asked, for the datagrams that follow.

@@ -1,9 +1,9 @@
 /// What the frames of a record mean to the shell. Payload stays where the record was opened to; an event
 /// says where it lies.
 package enum SessionEvent: Sendable {
-    case established(SessionPeer)
+    indirect case established(SessionPeer)
     /// The peer has proved itself anew; keys have changed.
-    case renewed(SessionPeer)
+    indirect case renewed(SessionPeer)
     /// Payload that the stream's permit has admitted.
     case data(StreamID, Range<Int>)
     case datagram(StreamID, Range<Int>)

@@ -56,10 +56,10 @@ extension SidecarCore {
         /// Open, or close, the workload's listener for a peer's virtual address. Opening one twice is fine.
         case listen(IPAddress, ServicePort)
         case unlisten(IPAddress, ServicePort)
-        case dial(LinkID, DialTarget)
+        indirect case dial(LinkID, DialTarget)
         /// Send this instance what `callRoute` gives, and begin a handshake with it over the connection that bears the
         /// request's number.
-        case askForCall(LinkID, DialTarget)
+        indirect case askForCall(LinkID, DialTarget)
         /// Connect to a caller, say the number, and take the connection as one that was accepted.
         case callBack(CallNumber, [Endpoint])
         case closeLink(LinkID, CloseReason)
@@ -87,7 +87,7 @@ extension SidecarCore {
         case allowEgressRange(EgressRange, until: MonotonicTime?)
         case revokeEgressRange(EgressRange)
         /// Take connections from outside the mesh by these rules, and end those that they no longer allow.
-        case openPortProxy(PortProxyRules)
+        indirect case openPortProxy(PortProxyRules)
         /// See where the workload listens, and hand in `listens`.
         case findPorts
         /// See whether the workload listens on the port. Its program mustn't notice: no connection is made for it.
@@ -101,7 +101,7 @@ extension SidecarCore {
         case replicaDown(InstanceID)
         /// What it says.
         case replicated([UInt8], from: InstanceID)
-        case record(FlowRecord)
+        indirect case record(FlowRecord)
         /// One line for the sidecar's log.
         case log(LogLevel, String)
         /// Everything is closed and recorded; the process may end.

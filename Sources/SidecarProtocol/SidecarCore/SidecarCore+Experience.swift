@@ -3,12 +3,13 @@
 import Primitives
 
 extension SidecarCore {
-    private mutating func learn(_ id: FlowHandle, _ lesson: (inout InstanceExperience, MonotonicTime) -> Void)
-    {
-        guard let flow = flows[id], let place = flow.route.place else { return }
-        var experience = callees[flow.workload]?.routes.experiences[place] ?? InstanceExperience()
-        lesson(&experience, now.monotonic)
-        callees[flow.workload]?.routes.experiences[place] = experience
+    private mutating func learn(
+        of place: InstancePort, _ callee: WorkloadName,
+        _ lesson: (inout InstanceExperience, MonotonicTime) -> Void
+    ) {
+        callees.change(callee) { [now] in
+            lesson(&$0.routes.experiences[place, default: InstanceExperience()], now.monotonic)
+        }
     }
 
     /// An instance is asked for the flow.
@@ -18,11 +19,11 @@ extension SidecarCore {
         else { return }
         let place = InstancePort(instance: instance, port: flow.port)
         if callees[flow.workload]?.routes.experiences[place] == nil { forgetGone(flow.workload) }
-        flows[id]?.route.place = place
-        flows[id]?.route.acceptedAt = nil
-        flows[id]?.route.isMeasured = false
-        flows[id]?.route.isReset = false
-        learn(id) { $0.begin(id, at: $1) }
+        flows.change(id) {
+            ($0.route.place, $0.route.acceptedAt) = (place, nil)
+            ($0.route.isMeasured, $0.route.isReset) = (false, false)
+        }
+        learn(of: place, flow.workload) { $0.begin(id, at: $1) }
     }
 
     private mutating func forgetGone(_ name: WorkloadName) {
@@ -40,15 +41,15 @@ extension SidecarCore {
         guard let flow = flows[id], let place = flow.route.place else { return }
         if let failure = failure(of: flow, reason) {
             var isOut = false
-            learn(id) { isOut = $0.failed(id, failure, at: $1) }
+            learn(of: place, flow.workload) { isOut = $0.failed(id, failure, at: $1) }
             if isOut {
                 log(
                     .warning,
                     "instance \(place.instance) of \(flow.workload) is left out for a while: it \(failure)")
             }
         }
-        learn(id) { experience, _ in experience.end(id) }
-        flows[id]?.route.place = nil
+        learn(of: place, flow.workload) { experience, _ in experience.end(id) }
+        flows.change(id) { $0.route.place = nil }
     }
 
     /// Why the end of a flow speaks against its instance.
@@ -85,8 +86,8 @@ extension SidecarCore {
     mutating func measure(_ id: FlowHandle) {
         guard let flow = flows[id], let permit = flow.permit, permit.bytesReceived > 0, !flow.route.isMeasured
         else { return }
-        flows[id]?.route.isMeasured = true
-        guard let acceptedAt = flow.route.acceptedAt else { return }
+        flows.change(id) { $0.route.isMeasured = true }
+        guard let acceptedAt = flow.route.acceptedAt, let place = flow.route.place else { return }
         let measured = permit.firstReceived.map { received in
             let asked =
                 permit.firstSent.map { $0 < received ? max($0, acceptedAt) : acceptedAt } ?? acceptedAt
@@ -94,7 +95,7 @@ extension SidecarCore {
         }
         let answer = measured ?? permit.meter?.answerSpan
         let span = (acceptedAt - flow.since) + (answer ?? .seconds(0))
-        learn(id) {
+        learn(of: place, flow.workload) {
             $0.succeeded()
             $0.answered(after: span, at: $1)
         }

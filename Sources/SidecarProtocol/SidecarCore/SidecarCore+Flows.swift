@@ -42,16 +42,13 @@ extension SidecarCore {
     /// Decides a flow of the own workload and asks an instance of its callee for it.
     mutating func start(_ id: FlowHandle, on link: LinkID) {
         guard let flow = flows[id] else { return }
-        flows[id]?.link = link
         let decision = decide(flow.direction, flow.workload, flow.port, on: link)
-        flows[id]?.rule = decision.rule
+        flows.change(id) { ($0.link, $0.rule) = (link, decision.rule) }
         guard !isUnrecordable else { return cut(id, .unrecorded, tellPeer: false) }
         guard let permit = authorizer.permit(for: decision) else {
             return cut(id, decision.reason, tellPeer: false)
         }
-        flows[id]?.permit = permit
-        flows[id]?.phase = .opening
-        flows[id]?.since = now.monotonic
+        flows.change(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
         join(id, link)
         timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
         // Of a callee's only instance, too, so that another one that begins is preferred to it at once.
@@ -70,15 +67,14 @@ extension SidecarCore {
     mutating func streamOpened(_ id: FlowHandle, _ stream: StreamID) {
         guard let link = flows[id]?.link else { return }
         let name = flowID(of: stream, on: link)
-        flows[id]?.stream = stream
-        flows[id]?.id = name
-        links[link]?.flows[stream] = id
+        flows.change(id) { ($0.stream, $0.id) = (stream, name) }
+        links.change(link) { $0.flows[stream] = id }
     }
 
     mutating func accepted(_ stream: StreamID, on link: LinkID) {
         guard let id = links[link]?.flows[stream], flows[id]?.direction == .outbound else { return }
         timers.remove(.answer(id))
-        flows[id]?.route.acceptedAt = now.monotonic
+        flows.change(id) { [now] in $0.route.acceptedAt = now.monotonic }
         if flows[id]?.isOffered == true {
             flows[id]?.isOffered = false
             effects.append(.joinStream(id))
@@ -89,7 +85,7 @@ extension SidecarCore {
     /// The peer refused or cut the flow.
     mutating func resetByPeer(_ stream: StreamID, _ reason: CloseReason, on link: LinkID) {
         guard let id = links[link]?.flows[stream] else { return }
-        flows[id]?.route.isReset = true
+        flows.change(id) { $0.route.isReset = true }
         if flows[id]?.isOffered == true { return move(id, reason, tellPeer: false) }
         cut(id, reason, tellPeer: false)
     }
@@ -126,7 +122,7 @@ extension SidecarCore {
         flow.rule = decision.rule
         flow.id = flowID(of: stream, on: link)
         flows[id] = flow
-        links[link]?.flows[stream] = id
+        links.change(link) { $0.flows[stream] = id }
         timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
         if let client { return effects.append(.deliverClient(id, client, open.port, permit)) }
         let local = Endpoint(
@@ -206,6 +202,7 @@ extension SidecarCore {
     }
 
     private mutating func seenUp(_ port: ServicePort) {
+        guard !startingPorts.isEmpty || !downPorts.isEmpty else { return }
         let wasStarting = startingPorts.removeValue(forKey: port) != nil
         guard downPorts.remove(port) != nil || wasStarting else { return }
         timers.remove(.probe(port))
@@ -216,7 +213,7 @@ extension SidecarCore {
 
     private mutating func open(_ id: FlowHandle) {
         guard flows[id]?.phase == .opening else { return }
-        flows[id]?.phase = .open
+        flows.change(id) { $0.phase = .open }
         timers.remove(.wait(id))
         timers.set(.minute(id), at: now.monotonic + Limits.recordInterval)
         record(.open, flow: id, reason: nil, isCounted: false)
@@ -263,10 +260,10 @@ extension SidecarCore {
         timers.remove(.wait(id))
         timers.remove(.answer(id))
         timers.remove(.minute(id))
-        leave(id, reason)
+        if flow.direction == .outbound { leave(id, reason) }
         flow.permit?.revoke()
         flows[id] = nil
-        if let link = flow.link, let stream = flow.stream { links[link]?.flows[stream] = nil }
+        if let link = flow.link, let stream = flow.stream { links.change(link) { $0.flows[stream] = nil } }
     }
 
     // MARK: Decisions

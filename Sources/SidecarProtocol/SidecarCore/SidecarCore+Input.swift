@@ -3,9 +3,10 @@
 import Primitives
 
 extension SidecarCore {
+    /// Large cases are indirect, since every input has the size of the largest.
     package enum Input: Sendable {
         /// The certificate at start, and each renewed one.
-        case credential(Credential)
+        indirect case credential(Credential)
         /// The issuer gave no new one, or one that is of no use: why, and what to do.
         case renewalFailed(String)
         /// The signed policy that was persisted, at start and before or after the first certificate.
@@ -13,19 +14,20 @@ extension SidecarCore {
         /// A signed beacon.
         case beacon([UInt8])
         /// What `readPolicy` asked for.
-        case policyRead(Result<ReadPolicy, PolicyError>, as: PolicyHead)
+        indirect case policyRead(Result<ReadPolicy, PolicyError>, as: PolicyHead)
         /// The node says something about policies; inside a session the same comes as a frame.
-        case nodePolicy(PolicyMessage)
+        indirect case nodePolicy(PolicyMessage)
         /// The sidecar listens for peers here; announced from now on.
         ///
         /// - relays: those of them that are other hosts'.
         /// - callable: where a callee may connect that is asked to.
         /// - zone: of this host; nil where nobody has named one.
-        case listening([Endpoint], relays: Set<Endpoint> = [], callable: [Endpoint] = [], zone: Zone? = nil)
+        indirect case listening(
+            [Endpoint], relays: Set<Endpoint> = [], callable: [Endpoint] = [], zone: Zone? = nil)
         /// Hosts that pass calls on to those that this one can't connect to; and whether others connect to this one.
         case detours([Endpoint], isOpen: Bool = true)
         /// A new configuration that was accepted; at start the one of the launch is given to `init`.
-        case configuration(WorkloadConfiguration)
+        indirect case configuration(WorkloadConfiguration)
         /// The datapath carries IPv6 too.
         case hasIPv6
         /// The connection to the node is there (again): registrations and subscriptions must be repeated.
@@ -40,7 +42,7 @@ extension SidecarCore {
         case wanted(WorkloadName)
         /// The workload connected to a listener, or sent the first datagram of an association.
         case workloadDialled(FlowHandle, source: Endpoint, destination: Endpoint, FlowProtocol)
-        case linkEstablished(LinkID, SessionPeer, LinkPath = .direct)
+        indirect case linkEstablished(LinkID, SessionPeer, LinkPath = .direct)
         /// The shell sees connections that find no listener, and tells of each.
         case seesRefusedDials
         case dialRefused(RefusedDial)
@@ -49,7 +51,7 @@ extension SidecarCore {
         /// A connection or datagram that finds no listener, and waits for `releaseDial`.
         case dialHeld(HeldDialID, RefusedDial)
         /// A session's peer proved itself anew, with a renewed certificate.
-        case linkRenewed(LinkID, SessionPeer)
+        indirect case linkRenewed(LinkID, SessionPeer)
         /// The link is gone, or a dial failed; `detail` is for the log.
         case linkClosed(LinkID, CloseReason, detail: String)
         /// A frame other than `open`.
@@ -69,7 +71,7 @@ extension SidecarCore {
         case lookedUp(String, NameLookup)
         /// The userland stack opened, or refused, a flow out of the mesh.
         case egressAttempted(source: Endpoint, destination: Endpoint, FlowProtocol, isAllowed: Bool)
-        case egressEnded(
+        indirect case egressEnded(
             source: Endpoint, destination: Endpoint, FlowProtocol, sent: UInt64, received: UInt64, CloseReason
         )
         /// The answer to `Effect.probe`. Unasked, and down, before the program runs: it has yet to open the port.
@@ -87,7 +89,7 @@ extension SidecarCore {
         /// Clients from outside the mesh came, were refused, or are gone.
         case cameToPortProxy([PortProxyReport])
         /// A client connected, or sent its first datagram, to a published port that leads to a callee.
-        case clientCame(FlowHandle, Endpoint, by: Publication)
+        indirect case clientCame(FlowHandle, Endpoint, by: Publication)
         /// The program is about to be ended, and another instance takes its place.
         case leaving
         /// Records are about to be lost, or no longer.

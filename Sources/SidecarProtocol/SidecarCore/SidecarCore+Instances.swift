@@ -47,11 +47,14 @@ extension SidecarCore {
     }
 
     private func bestInstance(for flow: Flow) -> (link: LinkID, welcome: Welcome)? {
-        let choices = (callees[flow.workload]?.sessions ?? []).filter {
-            !flow.refusals.contains($0) && has(flow.route.version, $0)
+        var best: (link: LinkID, welcome: Welcome)?
+        for id in callees[flow.workload]?.sessions ?? []
+        where !flow.refusals.contains(id) && has(flow.route.version, id) {
+            guard let welcome = welcome(flow.port, on: id) else { continue }
+            if welcome == .open { return (id, welcome) }
+            if best.map({ welcome < $0.welcome }) ?? true { best = (id, welcome) }
         }
-        return choices.compactMap { id in welcome(flow.port, on: id).map { (id, $0) } }
-            .min { $0.1 < $1.1 }
+        return best
     }
 
     /// An instance that takes nothing needn't keep another from being tried.

@@ -43,9 +43,10 @@ extension SidecarCore {
         link: LinkID?, flow: FlowID?, source: Endpoint?, destination: Endpoint?, rule: String,
         isAllowed: Bool, reason: CloseReason?, permit: FlowPermit?, since: MonotonicTime
     ) {
-        guard let credential else { return }
+        guard let own = credential?.certificate, let head = policyHead ?? credential?.policyHead else {
+            return
+        }
         let certificate = link.flatMap { links[$0]?.session?.certificate }
-        let own = credential.certificate
         let ownEnd = (own.subjectText, own.workloadVersion)
         let peerEnd = (
             certificate?.subjectText
@@ -59,7 +60,7 @@ extension SidecarCore {
                     time: now.wall, event: event, flow: flow, direction: direction, port: port,
                     source: FlowRecord.End(identity: from.0, version: from.1, endpoint: source),
                     destination: FlowRecord.End(identity: to.0, version: to.1, endpoint: destination),
-                    isAllowed: isAllowed, rule: rule, head: policyHead ?? credential.policyHead,
+                    isAllowed: isAllowed, rule: rule, head: head,
                     decisionEpoch: decisionEpoch.number, bytesSent: permit?.bytesSent ?? 0,
                     bytesReceived: permit?.bytesReceived ?? 0,
                     durationMilliseconds: (now.monotonic - since).milliseconds, reason: reason)))

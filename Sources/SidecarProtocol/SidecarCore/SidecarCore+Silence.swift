@@ -49,13 +49,15 @@ extension SidecarCore {
         return hearing.isMute || now.monotonic - hearing.heardAt > Limits.quietSpan
     }
 
-    mutating func heard(from id: LinkID) { links[id]?.hearing = Hearing(heardAt: now.monotonic) }
+    mutating func heard(from id: LinkID) {
+        links.change(id) { [now] in $0.hearing = Hearing(heardAt: now.monotonic) }
+    }
 
     /// A flow begins on it.
     mutating func awaitWord(of id: LinkID) {
         guard links[id]?.hearing.awaitedSince == nil else { return }
         if isQuiet(id) { return askForWord(of: id) }
-        links[id]?.hearing.awaitedSince = now.monotonic
+        links.change(id) { [now] in $0.hearing.awaitedSince = now.monotonic }
         timers.set(.word(id), at: now.monotonic + Limits.wordSpan)
     }
 

@@ -1,0 +1,34 @@
+/// Keeps a large value on the heap, shared by its copies until one of them is changed.
+///
+/// A copy of a struct retains each of its strings and arrays, and the compiler writes that code out for every type that contains
+/// the struct. Public for the same reason as `TimerQueue`.
+@propertyWrapper
+public struct Boxed<Value> {
+    @usableFromInline final class Storage {
+        @usableFromInline var value: Value
+        @inlinable init(_ value: Value) { self.value = value }
+    }
+
+    @usableFromInline var storage: Storage
+
+    @inlinable public init(wrappedValue: Value) { storage = Storage(wrappedValue) }
+
+    @inlinable public var wrappedValue: Value {
+        _read { yield storage.value }
+        _modify {
+            if !isKnownUniquelyReferenced(&storage) { storage = Storage(storage.value) }
+            yield &storage.value
+        }
+    }
+}
+
+/// Storage that is shared is never changed.
+extension Boxed: @unchecked Sendable where Value: Sendable {}
+
+extension Boxed: Equatable where Value: Equatable {
+    public static func == (left: Boxed, right: Boxed) -> Bool { left.wrappedValue == right.wrappedValue }
+}
+
+extension Boxed: Hashable where Value: Hashable {
+    public func hash(into hasher: inout Hasher) { hasher.combine(wrappedValue) }
+}
