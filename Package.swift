@@ -304,7 +304,12 @@ let package = Package(
     ]
 )
 
-/// `Scripts/build` leaves the tests' own programs out. One build then makes all five executables, and compiles their modules side by side.
+/// `Scripts/build` leaves the tests' own programs out, and compiles the modules of all five executables side by side.
 if Context.environment["MESH_BUILD_PRODUCTS"] == "1" {
     package.targets.removeAll { $0.isTest || $0.path?.hasPrefix("Tests/") == true }
+    package.targets.append(
+        .target(
+            name: "CommandDependencies",
+            dependencies: package.targets.first { $0.name == "MeshCommand" }?.dependencies ?? [],
+            path: "Scripts/CommandDependencies"))
 }
