@@ -2,7 +2,7 @@
 //
 // Theory of operation
 //
-//   skopeo copies into a layout of its own below `coming`, whose blobs are everybody's: what is there already isn't
+//   skopeo copies into a layout of its own below `coming` (`BlobStaging`). A layer that is here already isn't
 //   sent again, also after a copy that broke off. umoci unpacks it beside that. Both are renamed to their places once
 //   they are whole, and only then is the name there. So nothing that is half done is ever found. Before that, files of layers
 //   that other images have, too, become links to theirs (`TreeLinks`).
@@ -63,13 +63,19 @@ struct ImageStore {
             ])
         }
         try PrivateFolder.make(layout, in: paths)
-        guard symlink("../../blobs", layout + "/blobs") == 0 else { throw ImageTrouble.unwritable(layout) }
         var source = source
         if let login {
             try login.write(for: name.registry, to: loginFile)
             source.loginFile = loginFile
         }
-        try source.copy(into: layout)
+        let staging = BlobStaging(layout: layout, paths: paths)
+        if source.domain == nil {
+            try staging.receive { () throws(Complaint) in try source.copy(into: layout) }
+        } else {
+            // Blobs from other hosts are renamed into place, and their parts stay there to be resumed.
+            try staging.linkShared()
+            try source.copy(into: layout)
+        }
         let document = try ImageDocument(in: layout)
         guard document.system == "linux", ImageProcessor.runs(document.architecture) else {
             throw Complaint(

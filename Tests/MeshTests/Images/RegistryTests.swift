@@ -36,6 +36,30 @@ struct RegistryTests {
         }
     }
 
+    @Test(
+        "a pull rewrites no shared blob in place, and downloads no layer that a killed pull left",
+        arguments: Setting.one)
+    func sharedBlobs(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            let (_, registry) = try await Registry(mesh: mesh).start()
+            let name = "\(registry)/small:1"
+            try await Registry(mesh: mesh).push(try await ImageMaker(mesh: mesh).make("small"), name)
+            let script = """
+                images=\(mesh.state)/images
+                mesh image pull \(name) >&2
+                cp -al $images/blobs/sha256 before && touch -d 2001-01-01 before/*
+                mkdir -p $images/coming/1-1/blobs/sha256
+                find $images/blobs -type f -size +100k -exec mv -t $images/coming/1-1/blobs/sha256 {} +
+                find registry -path '*blobs*' -name data -size +100k -exec truncate -s 10 {} +
+                mesh image pull \(name) >&2
+                find before -type f -newermt 2002-01-01
+                diff -r before $images/blobs/sha256
+                """
+            let outcome = try await mesh.host("bash", "-ec", script)
+            #expect(outcome.isSuccess && outcome.output.isEmpty, "\(outcome)")
+        }
+    }
+
     @Test("a registry's password is asked for, and logins of docker hold here, too", arguments: Setting.one)
     func logins(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
