@@ -50,14 +50,20 @@ struct SessionClocks {
         return pingCount
     }
 
-    /// - Returns: whether it was the first, which waited for the peer's share of the handshake.
+    /// A round trip in this range may be mostly a wait for a processor, while one of the two programs starts.
+    private static let doubtfulNanoseconds: Range<UInt64> = 150_000..<10_000_000
+    private static let firstPingsMaximum: UInt64 = 8
+
+    /// - Returns: whether to measure again at once. The first ping waited for the peer's share of the handshake.
     mutating func answered(_ number: UInt64, at now: MonotonicTime) -> Bool {
         guard let ping = pinged, ping.number == number else { return false }
         pinged = nil
         let span = now - ping.at
         roundTrip = span
-        shortestRoundTrip = min(shortestRoundTrip ?? span, span)
+        let shortest = min(shortestRoundTrip ?? span, span)
+        shortestRoundTrip = shortest
         return number == 1
+            || number < Self.firstPingsMaximum && Self.doubtfulNanoseconds.contains(shortest.nanoseconds)
     }
 
     var next: MonotonicTime? {

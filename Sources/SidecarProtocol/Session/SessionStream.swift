@@ -49,12 +49,17 @@ package struct HeldPayload {
 ///
 ///   On a short path the processes wait longer for a processor than the bytes travel, and a small window
 ///   leaves them idle in turns. So a stream that has its session to itself may borrow enough for that delay.
-///   It repays the loan, by returning less credit, as soon as another stream receives something.
+///   Beside other streams a window is at most what the round trip can need, and a larger one shrinks by
+///   returning less credit.
 struct ReceiveWindow {
     private static let schedulingDelay = MonotonicTime.Span.milliseconds(2)
 
-    /// The part of `byteCount` that the round trip doesn't need.
-    private var loan = 0
+    /// Two round trips at a gigabyte a second.
+    private static func sharedMaximum(for roundTrip: MonotonicTime.Span) -> Int {
+        let bytes = 2 * min(Int(clamping: roundTrip.nanoseconds), Limits.streamWindowMaximumBytes / 2)
+        return max(bytes, Limits.streamWindowInitialBytes)
+    }
+
     private(set) var byteCount = Limits.streamWindowInitialBytes
     /// What the peer may still send.
     private(set) var credit = Limits.streamWindowInitialBytes
@@ -81,7 +86,7 @@ struct ReceiveWindow {
     /// The workload took `count` bytes.
     ///
     /// - Parameters:
-    ///   - roundTrip: the shortest; without it nothing grows.
+    ///   - roundTrip: the shortest; without it the window keeps its size.
     ///   - growthRoom: by how much the windows of the session may still grow.
     ///   - isAlone: no other stream of the session is receiving.
     /// - Returns: the credit to return now, 0 for none yet.
@@ -94,23 +99,19 @@ struct ReceiveWindow {
         takenInEpoch += taken
         var grant = taken
         taken = 0
-        if !isAlone, loan > 0 {
-            let repaid = min(loan, grant)
-            (loan, grant, byteCount) = (loan - repaid, grant - repaid, byteCount - repaid)
-        }
+        let former = byteCount
+        let maximum = isAlone ? Limits.streamWindowMaximumBytes : roundTrip.map(Self.sharedMaximum) ?? former
+        if byteCount > maximum { byteCount = max(maximum, byteCount - grant) }
         if takenInEpoch >= byteCount {
-            let added = min(byteCount, Limits.streamWindowMaximumBytes - byteCount)
+            let added = max(0, min(byteCount, maximum - byteCount))
             if let roundTrip, added <= growthRoom {
-                let isNeeded = now - epochStart <= roundTrip * 2
-                if isNeeded || isAlone && now - epochStart <= ReceiveWindow.schedulingDelay {
-                    loan = isNeeded ? 0 : loan + added
-                    grant += added
-                    byteCount += added
-                }
+                let epoch = now - epochStart
+                if epoch <= roundTrip * 2 || isAlone && epoch <= Self.schedulingDelay { byteCount += added }
             }
             takenInEpoch = 0
             epochStart = now
         }
+        grant += byteCount - former
         credit += grant
         return grant
     }

@@ -204,6 +204,38 @@ struct SessionStreamTests {
         }
     }
 
+    @Test(
+        "beside other streams a window shrinks to what the round trip needs, however it had grown",
+        arguments: [(50_000, 256 << 10), (400_000, 800_000), (30_000_000, 4 << 20)] as [(UInt64, Int)])
+    func shrinking(nanoseconds: UInt64, expected: Int) {
+        var window = ReceiveWindow()
+        let now = MonotonicTime(nanoseconds: 1)
+        func drain(roundTrip: MonotonicTime.Span?) -> Int {
+            for _ in 0..<8 {
+                _ = window.receive(window.credit, at: now)
+                _ = window.take(window.waitingByteCount, at: now, roundTrip: roundTrip, growthRoom: .max)
+            }
+            return window.credit
+        }
+        #expect(drain(roundTrip: .milliseconds(5)) == Limits.streamWindowMaximumBytes)
+        #expect(drain(roundTrip: nil) == Limits.streamWindowMaximumBytes)
+        #expect(drain(roundTrip: MonotonicTime.Span(nanoseconds: nanoseconds)) == expected)
+    }
+
+    @Test(
+        "a new session repeats a doubtful measurement of its round trip, a few times",
+        arguments: [(50_000, 2), (3_000_000, 8), (30_000_000, 2)] as [(UInt64, UInt64)])
+    func firstPings(nanoseconds: UInt64, expected: UInt64) {
+        var now = MonotonicTime(nanoseconds: 1)
+        var clocks = SessionClocks(start: now, isInitiator: true)
+        var number: UInt64
+        repeat {
+            number = clocks.nextPing(at: now)
+            now = now + MonotonicTime.Span(nanoseconds: nanoseconds)
+        } while clocks.answered(number, at: now) && number < 100
+        #expect(number == expected)
+    }
+
     @Test("windows of one session stop growing at the session's limit")
     func growthOfSession() throws {
         var window = ReceiveWindow()
