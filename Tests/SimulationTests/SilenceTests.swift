@@ -107,6 +107,19 @@ import Testing
         #expect(pair.count(.close) == 0 && pair.world.sidecars[pair.client].flows[open] != nil)
     }
 
+    @Test(
+        "an unanswered call survives if the old session answers just after the new one, and is cut otherwise",
+        arguments: 1...10, [true, false])
+    func paused(seed: UInt64, answers: Bool) throws {
+        let pair = try Pair(seed: seed)
+        #expect(pair.call(within: .seconds(1)) != nil)
+        pair.world.stallPaths(
+            between: pair.client, and: pair.server, for: .milliseconds(answers ? 1_150 : 9_000))
+        #expect((pair.call(within: .seconds(2)) != nil) == answers)
+        pair.world.run(for: .seconds(1))
+        #expect(pair.world.sidecars[pair.client].flows.count == (answers ? 2 : 1))
+    }
+
     @Test("it ends where one of the two has left its address", arguments: 1...20)
     func gone(seed: UInt64) throws {
         let pair = try Pair(seed: seed)

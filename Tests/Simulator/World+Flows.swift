@@ -34,6 +34,15 @@ extension World {
         }
     }
 
+    /// Whatever is sent on their present sessions arrives after `span` at the earliest.
+    package func stallPaths(between first: Int, and second: Int, for span: MonotonicTime.Span) {
+        for (from, to) in [(first, second), (second, first)] {
+            for (link, end) in sidecars[from].links where end.sidecar == to {
+                sidecars[from].lastArrival[link] = now.monotonic + span
+            }
+        }
+    }
+
     package func ask(_ index: Int, _ name: String) -> QueryID {
         sidecars[index].lastQuery += 1
         let query = QueryID(number: sidecars[index].lastQuery)

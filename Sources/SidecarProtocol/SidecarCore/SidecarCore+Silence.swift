@@ -109,7 +109,11 @@ extension SidecarCore {
             let instance = link.session?.certificate.instance
         else { return }
         links[id]?.hearing.isMute = true
-        if link.isRetired { return endIfGone(id) }
+        if link.isRetired {
+            // It was mute before, and has let the last wait of `giveWay` pass.
+            if link.hearing.isMute { cutUnanswered(on: link) }
+            return endIfGone(id)
+        }
         log(.info, "a session with \(name) is silent; its instance is dialled again")
         timers.remove(.redial(name, instance))
         connect(name)
@@ -125,12 +129,22 @@ extension SidecarCore {
             guard let flow = flows[id], flow.direction == .outbound else { continue }
             if flow.isOffered {
                 move(id, .unreachable, tellPeer: true)
-            } else if flow.phase == .opening || flow.port.protocol == .udp {
-                // Who has begun can begin again, and the next datagram makes a new association.
+            } else if flow.port.protocol == .udp {
+                // The next datagram makes a new association.
                 cut(id, .sessionLost, tellPeer: true)
             }
         }
+        // A peer that was only paused answers on both sessions now, in either order.
+        timers.set(.word(old), at: now.monotonic + Limits.wordSpan)
         endIfGone(old)
+    }
+
+    /// Their programs can connect again, by the newer session.
+    private mutating func cutUnanswered(on link: Link) {
+        for id in link.flows.values.sorted() {
+            guard let flow = flows[id], flow.direction == .outbound, flow.phase == .opening else { continue }
+            cut(id, .sessionLost, tellPeer: true)
+        }
     }
 
     private mutating func endIfGone(_ id: LinkID) {
