@@ -1,12 +1,14 @@
 // The processes that the launcher has started for its sidecar. They end with that sidecar.
 
 import Glibc
+import SidecarProtocol
 
 struct SidecarChildren {
     enum Kind { case stack, scripts, state }
 
     /// Those that haven't been reaped.
     private var processes: [(id: pid_t, kind: Kind)] = []
+    private var hasReportedLibrary = false
 
     /// Starts one in place of those of its kind. Where that fails its channel ends, and the sidecar asks again.
     mutating func start(_ kind: Kind, _ seed: SidecarChildSeed, in userNamespace: Int32) {
@@ -22,9 +24,15 @@ struct SidecarChildren {
     func has(_ kind: Kind) -> Bool { processes.contains { $0.kind == kind } }
 
     /// - Returns: false where the process is none of these.
-    mutating func reaped(_ process: pid_t) -> Bool {
+    mutating func reaped(_ process: pid_t, status: WaitStatus? = nil) -> Bool {
         guard let index = processes.firstIndex(where: { $0.id == process }) else { return false }
-        processes.remove(at: index)
+        let kind = processes.remove(at: index).kind
+        if kind == .stack, status == .exited(code: StackLaunch.missingLibraryCode), !hasReportedLibrary {
+            hasReportedLibrary = true
+            StandardStreams.complain(
+                "egress and the datapath slirp need \(StackLaunch.library), which can't be loaded; "
+                    + "as root: apt install libslirp0")
+        }
         return true
     }
 }

@@ -247,8 +247,10 @@ struct SidecarSupervision {
     }
 
     /// - Returns: false where the process is none that was started for a sidecar.
-    mutating func reapedChild(_ process: pid_t) -> Bool {
-        guard let control = predecessors.removeValue(forKey: process) else { return children.reaped(process) }
+    mutating func reapedChild(_ process: pid_t, status: WaitStatus) -> Bool {
+        guard let control = predecessors.removeValue(forKey: process) else {
+            return children.reaped(process, status: status)
+        }
         close(control)
         return true
     }

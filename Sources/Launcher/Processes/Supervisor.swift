@@ -427,7 +427,7 @@ final class Supervisor {
             case builder: builderEnded(status)
             case sidecar.processID: sidecarEnded(status)
             case initial: initialEnded(status)
-            case _ where sidecar.reapedChild(child): continue
+            case _ where sidecar.reapedChild(child, status: WaitStatus(raw: status)): continue
             case _ where docker?.reaped(child, status: status) == true: continue
             default: strangers[child] = status
             }

@@ -33,7 +33,7 @@ package enum UserlandStackProcess {
         let library: SlirpLibrary
         do { library = try SlirpLibrary() } catch {
             UserlandStack.log("can't load libslirp: \(error); install the package libslirp0")
-            return 125
+            return StackLaunch.missingLibraryCode
         }
         guard let (listener, flowsMaximum) = confine(forwards: datapath == .slirp) else { return 125 }
         guard

@@ -162,6 +162,8 @@ package struct SidecarNetwork: Hashable, Sendable {
 /// How the userland stack's process is started: `mesh-sidecar userland-stack DATAPATH ADDRESS`.
 package enum StackLaunch {
     package static let library = "libslirp.so.0"
+    /// The stack ends with this code if it can't load the library: EX_UNAVAILABLE.
+    package static let missingLibraryCode: Int32 = 69
     package static let verb = "userland-stack"
     package static let channelDescriptor: Int32 = 3
     package static let tapDescriptor: Int32 = 4

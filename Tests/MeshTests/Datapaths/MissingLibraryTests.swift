@@ -1,0 +1,19 @@
+import Foundation
+import Testing
+
+@Suite(.timeLimit(.minutes(10)))
+struct MissingLibraryTests {
+    @Test("a launch that needs libslirp names the missing package once", arguments: [Setting(.slirp, .root)])
+    func libslirp(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            let script = """
+                mount --bind /dev/null "$(realpath /usr/lib/*/libslirp.so.0)"
+                exec mesh-launch --name one --datapath slirp --call web -- \\
+                    sh -c 'while :; do getent hosts web.mesh; sleep 1; done'
+                """
+            let launch = try mesh.start(["unshare", "-m", "bash", "-ec", script], as: "one")
+            try await eventually("the message") { launch.error.contains("apt install libslirp0") }
+            #expect(launch.error.components(separatedBy: "libslirp0").count == 2)
+        }
+    }
+}
