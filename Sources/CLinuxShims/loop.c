@@ -19,10 +19,12 @@
 #include "processes.h"
 
 #include <errno.h>
+#include <sched.h>
 #include <stddef.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 #define CAPACITY 128
@@ -34,6 +36,8 @@ static __thread struct {
     void *context;
     int held;
     int releases_memory;
+    /// Nanoseconds: how long the next wait may poll, and how long the last one did.
+    uint64_t may_poll, polled;
     struct mesh_readiness ready[CAPACITY];
 } loop;
 
@@ -50,6 +54,36 @@ static int wait_for(int epoll, struct epoll_event *events, int capacity, int mil
 #else
     return (int)syscall(SYS_epoll_pwait, epoll, events, capacity, milliseconds, NULL, 8);
 #endif
+}
+
+static uint64_t nanoseconds(void) {
+    struct timespec time;
+    clock_gettime(CLOCK_MONOTONIC, &time);
+    return (uint64_t)time.tv_sec * 1000000000 + (uint64_t)time.tv_nsec;
+}
+
+static int poll_and_wait(int epoll, struct epoll_event *events, int capacity, int milliseconds) {
+    uint64_t limit = milliseconds == 0 ? 0 : loop.may_poll;
+    loop.may_poll = 0;
+    int count = 0;
+    if (limit > 0) {
+        uint64_t start = nanoseconds();
+        do {
+            // The program that is to answer may have been woken on this processor.
+            sched_yield();
+            count = wait_for(epoll, events, capacity, 0);
+            loop.polled = nanoseconds() - start;
+        } while (count == 0 && loop.polled < limit);
+    }
+    return count != 0 ? count : wait_for(epoll, events, capacity, milliseconds);
+}
+
+void mesh_loop_poll_next(uint64_t limit) { loop.may_poll = limit; }
+
+uint64_t mesh_loop_take_polled(void) {
+    uint64_t polled = loop.polled;
+    loop.polled = 0;
+    return polled;
 }
 
 int epoll_create(int size) {
@@ -97,7 +131,7 @@ int epoll_wait(int epoll, struct epoll_event *events, int capacity, int millisec
     if (tell() > 0) {
         return 0;
     }
-    int count = wait_for(epoll, events, capacity < CAPACITY ? capacity : CAPACITY, milliseconds);
+    int count = poll_and_wait(epoll, events, capacity < CAPACITY ? capacity : CAPACITY, milliseconds);
     if (count <= 0) {
         return count;
     }

@@ -130,6 +130,11 @@ void mesh_map_large_buffers(void) {
     mallopt(M_TRIM_THRESHOLD, 4 * 1024 * 1024);
 }
 
+void mesh_reuse_large_buffers(void) {
+    mallopt(M_MMAP_THRESHOLD, 1024 * 1024);
+    mallopt(M_TRIM_THRESHOLD, 32 * 1024 * 1024);
+}
+
 void mesh_return_memory(void) { malloc_trim(0); }
 
 #define ALWAYS(name) {.number = SYS_##name}

@@ -1,16 +1,23 @@
 import Glibc
 import Primitives
 
+extension MonotonicTime {
+    /// CLOCK_BOOTTIME goes on while the machine sleeps, as leases must.
+    package static func current() -> MonotonicTime {
+        var time = timespec()
+        clock_gettime(CLOCK_BOOTTIME, &time)
+        return MonotonicTime(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
+    }
+}
+
 extension Now {
-    /// Both clocks of this host. CLOCK_BOOTTIME goes on while the machine sleeps, as leases must.
+    /// Both clocks of this host.
     package static func current() -> Now {
-        var monotonic = timespec()
+        let monotonic = MonotonicTime.current()
         var wall = timespec()
-        clock_gettime(CLOCK_BOOTTIME, &monotonic)
         clock_gettime(CLOCK_REALTIME, &wall)
         return Now(
-            monotonic: MonotonicTime(
-                nanoseconds: UInt64(monotonic.tv_sec) * 1_000_000_000 + UInt64(monotonic.tv_nsec)),
+            monotonic: monotonic,
             wall: WallTime(
                 milliseconds: Int64(wall.tv_sec) * 1000 + Int64(wall.tv_nsec) / 1_000_000))
     }

@@ -188,12 +188,12 @@ private struct AcceptorLoop {
             if givers.contains(socket) { receive(from: socket) } else { look(at: socket) }
         }
         for socket in events where listeners.contains(socket) { accept(from: socket) }
-        for late in slots.expire(at: Now.current().monotonic) { RawSocket.abort(late) }
+        for late in slots.expire(at: MonotonicTime.current()) { RawSocket.abort(late) }
         return true
     }
 
     private mutating func accept(from listener: Int32) {
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         for _ in 0..<Self.batch {
             guard let (socket, endpoint) = RawSocket.accept(from: listener) else {
                 // Out of descriptors: leave the rest in the backlog, and sleep rather than spin.

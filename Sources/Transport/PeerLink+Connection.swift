@@ -15,7 +15,7 @@ extension PeerLink {
         link.target = target
         link.credential = credential
         link.remaining = target.endpoints + target.relays
-        link.dialledAt = Now.current().monotonic
+        link.dialledAt = MonotonicTime.current()
         link.eventLoop.assumeIsolated().execute {
             if let local { link.connected(local, nil, .direct) } else { link.dialNext() }
         }
@@ -90,7 +90,7 @@ extension PeerLink {
 
     /// Nil once it is their turn.
     private func waitForRelays(_ target: DialTarget) -> TimeAmount? {
-        let (now, due) = (Now.current().monotonic, dialledAt + target.relayTimeout)
+        let (now, due) = (MonotonicTime.current(), dialledAt + target.relayTimeout)
         return now < due ? .nanoseconds(Int64((due - now).nanoseconds)) : nil
     }
 
@@ -236,7 +236,7 @@ extension PeerLink {
         if let timerDeadline, timer != nil, timerDeadline <= deadline { return }
         timer?.cancel()
         timerDeadline = deadline
-        let span = deadline - Now.current().monotonic
+        let span = deadline - MonotonicTime.current()
         timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(clamping: span.nanoseconds) + 1_000_000)
         ) { self.timerFired() }

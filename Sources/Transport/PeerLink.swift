@@ -210,7 +210,7 @@ package final class PeerLink {
     /// Measures a round trip through the session: `answered` gets it, or nil where the link ends before, or
     /// too many are on their way already.
     package func ping(_ answered: @escaping (MonotonicTime.Span?) -> Void) {
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         guard phase == .established, pings.count < Limits.linkPingsMaximum,
             let number = session?.ping(at: now)
         else { return answered(nil) }
@@ -312,7 +312,7 @@ package final class PeerLink {
     }
 
     /// The time of the read at hand, or now.
-    var readTime: MonotonicTime { currentRead ?? Now.current().monotonic }
+    var readTime: MonotonicTime { currentRead ?? MonotonicTime.current() }
     var currentRead: MonotonicTime?
 }
 

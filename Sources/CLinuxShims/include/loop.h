@@ -16,5 +16,11 @@ int mesh_loop_want(int descriptor, uint32_t events, int is_known);
 /// Tells the listener of all that the kernel has by now, up to a hundred. Returns of how many sockets.
 int mesh_loop_catch_up(void);
 
+/// This thread's next wait polls for up to `limit` nanoseconds before it sleeps.
+void mesh_loop_poll_next(uint64_t limit);
+
+/// The nanoseconds of the last poll; 0 if there was none since the last call.
+uint64_t mesh_loop_take_polled(void);
+
 /// Has this thread's event loop call `mesh_release_start_memory` just before its next wait: the way there maps megabytes of code.
 void mesh_loop_release_memory(void);

@@ -39,6 +39,9 @@ int mesh_address_place(uint32_t address);
 /// Takes each large buffer as a mapping of its own: memory that was never used is never had.
 void mesh_map_large_buffers(void);
 
+/// Takes them from the heap instead, where the next connection finds the pages of the last one.
+void mesh_reuse_large_buffers(void);
+
 /// Gives the kernel back what is free on the heap.
 void mesh_return_memory(void);
 

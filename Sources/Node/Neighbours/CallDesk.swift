@@ -61,7 +61,7 @@ final class CallDesk: ServerConnectionDelegate {
     func answers(
         _ process: Int32, _ topic: TopicID, _ key: X25519PublicKey, of instance: InstanceID
     ) -> RelayedCallee? {
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         let tagKey = FirstFlight.tagKey(staticKey: key)
         guard process > 0,
             callees[process]?.keys.contains(where: { $0.topic == topic && $0.tagKey == tagKey }) != true
@@ -82,7 +82,7 @@ final class CallDesk: ServerConnectionDelegate {
 
     /// A process waits for a connection with this number.
     func awaits(_ process: Int32, _ number: CallNumber) {
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         awaiting = awaiting.filter { now < $0.value.until }
         awaiting[number] = (process, now + Limits.callBackSpan)
     }

@@ -81,7 +81,7 @@ final class HostPresence {
     }
 
     private func announceIfDue() {
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         guard credential != nil, announced.map({ now - $0 >= Limits.announcementRenewal }) ?? true else {
             return
         }
@@ -106,7 +106,7 @@ final class HostPresence {
     /// Where there is something new all the time, the last word counts.
     private func announceSoon() {
         guard topicTimer == nil else { return }
-        if topicWords.take(at: Now.current().monotonic) { return announce() }
+        if topicWords.take(at: MonotonicTime.current()) { return announce() }
         topicTimer = eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(250)) {
             self.topicTimer = nil
             self.announceSoon()

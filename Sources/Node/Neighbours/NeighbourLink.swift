@@ -32,7 +32,7 @@ final class NeighbourLink: ChannelInboundHandler {
     private var isClosing = false
     private(set) var wasEstablished = false
     private var hasHeardClock = false
-    private var tellsClockAt = Now.current().monotonic + Limits.pingSpan
+    private var tellsClockAt = MonotonicTime.current() + Limits.pingSpan
     /// About managers, as the neighbour has told them.
     var statements: [[UInt8]] = []
 
@@ -160,7 +160,7 @@ final class NeighbourLink: ChannelInboundHandler {
     /// One timer; a deadline that has moved away is found out when it fires.
     private func setTimer() {
         guard timer == nil, let context, let deadline = session.nextDeadline else { return }
-        let span = deadline - Now.current().monotonic
+        let span = deadline - MonotonicTime.current()
         timer = context.eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(clamping: span.nanoseconds) + 1_000_000)
         ) {

@@ -14,7 +14,7 @@ extension Neighbours {
 
     /// These are all hosts that were seen.
     func know(_ hosts: [KnownHost]) {
-        perform(neighbourhood.know(hosts, at: Now.current().monotonic))
+        perform(neighbourhood.know(hosts, at: MonotonicTime.current()))
         guard !established.isEmpty else { return }
         chooseRelays()
         relays.hear(unlinkedHosts.isEmpty ? [] : delegate.furtherCallees)
@@ -26,7 +26,7 @@ extension Neighbours {
         replacements += 1
         logger.warning(
             "neighbour \(link.name) is replaced: \(fault); \(replacements) since this node's start")
-        perform(neighbourhood.avoid(neighbour, because: fault, at: Now.current().monotonic))
+        perform(neighbourhood.avoid(neighbour, because: fault, at: MonotonicTime.current()))
     }
 
     /// Nobody is a neighbour whom the policy has removed. Those that are get the time to hear of it.

@@ -32,7 +32,7 @@ extension Neighbours {
     }
 
     private func heard(_ datagram: [UInt8]) {
-        guard greetings.take(at: Now.current().monotonic), let key = discoveryKey,
+        guard greetings.take(at: MonotonicTime.current()), let key = discoveryKey,
             let greeting = LANAnnouncement(opening: datagram, under: key)
         else { return }
         delegate.handleNeighbour(.greeted(greeting))

@@ -103,7 +103,7 @@ extension Neighbours {
 }
 
 struct ManagerLearning {
-    let since = Now.current().monotonic
+    let since = MonotonicTime.current()
     var isDue = false
     var isAsking = false
     /// From connections that have ended, and handshakes that have failed.

@@ -109,7 +109,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
                 know(self.delegate.hosts)
                 perform(
                     neighbourhood.stand(
-                        at: addresses, called: presence.endpoints, at: Now.current().monotonic))
+                        at: addresses, called: presence.endpoints, at: MonotonicTime.current()))
             },
             operatingKeyIDs: { [unowned self] in
                 let issuer = credential.current?.chain.first?.signingKey.keyID
@@ -160,7 +160,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         for endpoint in configuration.listen { listen(endpoint) }
         lookAround()
         _ = greetingSocket()
-        perform(neighbourhood.follow(configuration, at: Now.current().monotonic))
+        perform(neighbourhood.follow(configuration, at: MonotonicTime.current()))
         searchInternet()
     }
 
@@ -187,10 +187,10 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         internet?.note(isMissing: neighbourhood.isMissingHosts)
         timer?.cancel()
         timer = neighbourhood.nextDeadline.map { deadline in
-            let span = deadline - Now.current().monotonic
+            let span = deadline - MonotonicTime.current()
             return eventLoop.assumeIsolated().scheduleTask(
                 in: .nanoseconds(Int64(clamping: span.nanoseconds))
-            ) { [unowned self] in perform(neighbourhood.passTime(to: Now.current().monotonic)) }
+            ) { [unowned self] in perform(neighbourhood.passTime(to: MonotonicTime.current())) }
         }
     }
 
@@ -199,7 +199,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
     private func parted(_ neighbour: TopicTable.Neighbour?, from seed: String?, _ reason: String) {
         perform(
             neighbourhood.parted(
-                neighbour, from: seed, because: reason, at: Now.current().monotonic,
+                neighbour, from: seed, because: reason, at: MonotonicTime.current(),
                 chance: .random(in: 0...255)))
         if let seed { internet?.parted(seed) }
     }
@@ -365,7 +365,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         guard !delegate.isRemoved(link) else {
             return link.close("the policy in force has removed this host")
         }
-        if let host = link.hostName, neighbourhood.avoids(host, at: Now.current().monotonic) {
+        if let host = link.hostName, neighbourhood.avoids(host, at: MonotonicTime.current()) {
             return link.close("it was replaced for its faults not long ago")
         }
         established.insert(link.neighbour)
@@ -376,7 +376,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
         perform(
             neighbourhood.met(
                 link.neighbour, link.hostName, at: link.seed, from: link.localAddress,
-                at: Now.current().monotonic))
+                at: MonotonicTime.current()))
         if let seed = link.seed { internet?.met(seed) }
         delegate.handleNeighbour(.neighbourCame(link.neighbour, host: link.hostName))
         // Who has connected needn't try.
@@ -440,7 +440,7 @@ private struct RefusalLog {
     private var more = 0
 
     mutating func note(_ text: @autoclosure () -> String, _ logger: Logger) {
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         if let last, now - last < .seconds(1) {
             more &+= 1
             return

@@ -79,7 +79,7 @@ private final class RefusalGate: @unchecked Sendable {
     func describe(_ socket: Int32) -> String? {
         var byte: UInt8 = 0
         guard recv(socket, &byte, 1, Int32(MSG_PEEK)) > 0 else { return nil }
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         let before: Int? = lock.withLock {
             if let last, now - last < .seconds(1) {
                 unsaid &+= 1

@@ -102,12 +102,12 @@ private struct SplicerLoop {
     private var events = [mesh_readiness](repeating: mesh_readiness(), count: 64)
     /// Of all, since `filledAt`; may be less than nothing.
     private var allowance: Int64 = 0
-    private var filledAt = Now.current().monotonic
+    private var filledAt = MonotonicTime.current()
     var rate: UInt64?
     /// What was moved in the last turn, and lately.
     private var moved = 0
     private var lately = 0
-    private var latelySince = Now.current().monotonic
+    private var latelySince = MonotonicTime.current()
 
     static let readable: UInt32 = 1
     /// Both ways, the peer's half-close, and each change once.
@@ -159,7 +159,7 @@ private struct SplicerLoop {
         lately += moved
         let isLittle = moved < Self.pieceBytes
         moved = 0
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         if now - latelySince > .milliseconds(10) {
             lately = now - latelySince > .milliseconds(100) ? 0 : lately / 4
             latelySince = now
@@ -175,7 +175,7 @@ private struct SplicerLoop {
 
     private mutating func fill() {
         guard let rate else { return }
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         let more = Double((now - filledAt).nanoseconds) * Double(rate) / 1e9
         // A tenth of a second's worth may be used at once.
         allowance = min(allowance + Int64(more), Int64(rate / 10))

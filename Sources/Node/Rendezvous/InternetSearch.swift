@@ -35,7 +35,7 @@ final class InternetSearch {
     private let changed: () -> Void
     private var bootstrap: [String]
     private var process: RendezvousProcess?
-    private var plan = SearchPlan(at: Now.current().monotonic)
+    private var plan = SearchPlan(at: MonotonicTime.current())
     private var isMissing = false
     /// Of the search that is under way.
     private var open: [DHTKey: Bool] = [:]
@@ -80,13 +80,13 @@ final class InternetSearch {
     func note(isMissing: Bool) {
         guard isMissing != self.isMissing else { return }
         self.isMissing = isMissing
-        plan.note(isMissing: isMissing, at: Now.current().monotonic)
+        plan.note(isMissing: isMissing, at: MonotonicTime.current())
         schedule()
     }
 
     /// This host's addresses are others.
     func hasten() {
-        plan.hasten(at: Now.current().monotonic)
+        plan.hasten(at: MonotonicTime.current())
         schedule()
     }
 
@@ -102,7 +102,7 @@ final class InternetSearch {
 
     func parted(_ address: String) {
         guard hasFound(address) else { return }
-        places.parted(address, at: Now.current().monotonic)
+        places.parted(address, at: MonotonicTime.current())
         met.remove(address)
         status.met = UInt64(met.count)
         changed()
@@ -114,14 +114,14 @@ final class InternetSearch {
     private func schedule() {
         timer?.cancel()
         guard let next = MonotonicTime?.earlier(plan.next, places.nextDeadline) else { return }
-        let span = next - Now.current().monotonic
+        let span = next - MonotonicTime.current()
         timer = eventLoop.assumeIsolated().scheduleTask(in: .nanoseconds(Int64(clamping: span.nanoseconds))) {
             self.passTime()
         }
     }
 
     private func passTime() {
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         let before = places.wanted
         places.passTime(to: now)
         status.found = UInt64(places.count)
@@ -179,7 +179,7 @@ final class InternetSearch {
         switch report {
         case .found(let found, let key):
             guard isMissing, open[key] != nil else { return }
-            places.name(found.map { "\($0.endpoint)" }, at: Now.current().monotonic)
+            places.name(found.map { "\($0.endpoint)" }, at: MonotonicTime.current())
             schedule()
         case .ended(let key, let part):
             guard open.removeValue(forKey: key) != nil else { return }
@@ -207,7 +207,7 @@ final class InternetSearch {
         status.searches += 1
         status.answered = UInt64(outcome.answered)
         status.kept = UInt64(outcome.kept)
-        plan.end(hasFailed: false, at: Now.current().monotonic)
+        plan.end(hasFailed: false, at: MonotonicTime.current())
         schedule()
     }
 
@@ -216,7 +216,7 @@ final class InternetSearch {
         if status.problem != problem { logger.notice("hosts aren't looked for on the internet: \(problem)") }
         status.problem = problem
         open = [:]
-        plan.end(hasFailed: true, at: Now.current().monotonic)
+        plan.end(hasFailed: true, at: MonotonicTime.current())
         schedule()
     }
 
@@ -246,7 +246,7 @@ extension Neighbours {
             guard let search = internet else { return }
             internet = nil
             search.stop()
-            return perform(neighbourhood.find([], at: Now.current().monotonic))
+            return perform(neighbourhood.find([], at: MonotonicTime.current()))
         }
         let bootstrap =
             configuration.bootstrap.isEmpty ? NodeConfiguration.usualBootstrap : configuration.bootstrap
@@ -261,7 +261,7 @@ extension Neighbours {
             },
             changed: { [unowned self] in
                 guard let internet else { return }
-                perform(neighbourhood.find(internet.places.wanted, at: Now.current().monotonic))
+                perform(neighbourhood.find(internet.places.wanted, at: MonotonicTime.current()))
             })
         internet?.note(isMissing: neighbourhood.isMissingHosts)
     }

@@ -31,13 +31,13 @@ struct RendezvousLoop {
             for (index, socket) in sockets.enumerated() where waited[index + 1].revents != 0 {
                 receive(from: socket.descriptor, using: &numbers)
             }
-            perform(worker.passTime(to: Now.current().monotonic, using: &numbers))
+            perform(worker.passTime(to: MonotonicTime.current(), using: &numbers))
         }
     }
 
     /// - Returns: false after a signal.
     private mutating func wait(_ waited: inout [pollfd]) -> Bool {
-        let span = worker.nextDeadline.map { ($0 - Now.current().monotonic).milliseconds + 1 }
+        let span = worker.nextDeadline.map { ($0 - MonotonicTime.current()).milliseconds + 1 }
         return poll(&waited, nfds_t(waited.count), span.map { Int32(clamping: $0) } ?? -1) >= 0
     }
 
@@ -52,7 +52,7 @@ struct RendezvousLoop {
             guard pending.count >= 4 + size else { return true }
             guard let order = RendezvousOrder(canonical: Array(pending[4..<4 + size])) else { return false }
             pending.removeFirst(4 + size)
-            perform(worker.take(order, at: Now.current().monotonic, using: &numbers))
+            perform(worker.take(order, at: MonotonicTime.current(), using: &numbers))
         }
         return true
     }
@@ -73,7 +73,7 @@ struct RendezvousLoop {
         }
         guard count > 0, let sender, let place = Place(sender) else { return }
         let datagram = Array(buffer[..<count])
-        perform(worker.receive(datagram, from: place, at: Now.current().monotonic, using: &numbers))
+        perform(worker.receive(datagram, from: place, at: MonotonicTime.current(), using: &numbers))
     }
 
     private func perform(_ effects: [RendezvousWorker.Effect]) {

@@ -288,7 +288,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
         }
         guard deadline?.time != next else { return }
         deadline?.timer.cancel()
-        let span = next - Now.current().monotonic
+        let span = next - MonotonicTime.current()
         let timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(clamping: span.nanoseconds))
         ) {

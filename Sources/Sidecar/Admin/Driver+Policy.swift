@@ -63,12 +63,12 @@ extension Driver {
     }
 
     func note(cut reason: CloseReason) {
-        cutLatencies.add(reason, Now.current().monotonic - handledSince)
+        cutLatencies.add(reason, MonotonicTime.current() - handledSince)
     }
 
     func note(_ record: FlowRecord) {
         guard record.event == .close, record.reason?.isAuthorization == true else { return }
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         // What this side cuts is the change's that it has; a peer may be ahead, and cut by the next one.
         if isHandlingReset {
             if recentCuts.count >= Limits.policyChangeFlowsMaximum { recentCuts.removeFirst() }
@@ -101,7 +101,7 @@ extension Driver {
         json.member("revoked", status.isOwnRevoked)
         json.member("freshness", status.asksForBeacons)
         if status.asksForBeacons {
-            let left = status.freshUntil.map { ($0 - Now.current().monotonic).milliseconds } ?? 0
+            let left = status.freshUntil.map { ($0 - MonotonicTime.current()).milliseconds } ?? 0
             json.member("fresh_for_ms", left)
         }
         guard let change = policyChange else { return }
@@ -135,7 +135,7 @@ extension Driver {
             "mesh_policy_behind", .gauge, "1 while a policy is missing that the own certificate names.",
             status?.isBehind == true ? 1 : 0)
         if status?.asksForBeacons == true {
-            let left = status?.freshUntil.map { ($0 - Now.current().monotonic).seconds } ?? 0
+            let left = status?.freshUntil.map { ($0 - MonotonicTime.current()).seconds } ?? 0
             text.family("mesh_policy_fresh_seconds", .gauge, "For how long the newest beacon counts.") {
                 $0.sample([], seconds: left)
             }

@@ -48,7 +48,7 @@ extension Driver {
     }
 
     private func writeSelf(to json: inout JSONWriter, _ credential: Credential?) {
-        let uptime = Now.current().monotonic - startedAt.monotonic
+        let uptime = MonotonicTime.current() - startedAt.monotonic
         json.member("identity", credential?.certificate.identity?.description)
         json.member("workload", workload.description)
         json.member("instance", launch.instance.description)

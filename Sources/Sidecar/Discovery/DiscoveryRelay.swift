@@ -63,7 +63,7 @@ final class DiscoveryRelay {
         review()
     }
 
-    private var now: MonotonicTime { Now.current().monotonic }
+    private var now: MonotonicTime { MonotonicTime.current() }
 
     // MARK: From the workload
 

@@ -8,7 +8,7 @@ import Transport
 
 final class DiscoverySocket: SocketUser {
     let descriptor: Int32
-    var lastUse = Now.current().monotonic
+    var lastUse = MonotonicTime.current()
     private let events: SocketEvents
     /// The sender is nil for a packet socket.
     private let received: ([UInt8], Endpoint?) -> Void

@@ -60,7 +60,7 @@ final class CanarySidecar: PeerLinkDelegate {
 
     /// Lets the core do what is due.
     func tick() {
-        if let deadline = core.nextDeadline, deadline <= Now.current().monotonic { feed(.deadline) }
+        if let deadline = core.nextDeadline, deadline <= MonotonicTime.current() { feed(.deadline) }
         for end in ends.values { end.write() }
     }
 

@@ -66,7 +66,7 @@ final class DrillRun {
     }
 
     private func happened(_ event: CanarySidecar.Event, _ stream: StreamID, at side: CutDrill.Side) {
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         switch event {
         case .opened: if side == .caller { drill.opened(UInt64(stream.number)) }
         case .moved(let count): drill.moved(count, flow: UInt64(stream.number), at: side, now)
@@ -79,7 +79,7 @@ final class DrillRun {
     private func tick() {
         caller.tick()
         callee.tick()
-        switch drill.next(isPermitted: caller.isPermitted(CanaryPair.port), at: Now.current().monotonic) {
+        switch drill.next(isPermitted: caller.isPermitted(CanaryPair.port), at: MonotonicTime.current()) {
         case .wait: break
         case .open(let count): for _ in 0..<count { caller.dial(CanaryPair.port) }
         case .withdraw(let side): withdraw(side)
@@ -93,7 +93,7 @@ final class DrillRun {
     }
 
     private func withdraw(_ side: CutDrill.Side) {
-        drill.withdrew(at: Now.current().monotonic)
+        drill.withdrew(at: MonotonicTime.current())
         end(side).feed(.configuration(canary(side).withdrawn))
     }
 

@@ -150,7 +150,7 @@ extension Driver: DatagramOwner {
 
     private func sweep() {
         isSweepScheduled = false
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         for listener in datagramListeners.values { listener.sweep(at: now) }
         for port in publishedDatagrams.values { port.listener.sweep(at: now) }
         endAssociations(idleFor: Limits.associationIdle, at: now)
@@ -168,7 +168,7 @@ extension Driver: DatagramOwner {
 
     /// Where there are too many, they end sooner. Looked at once a second.
     private func hasRoomForAssociation() -> Bool {
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         if associations.count >= Limits.associationsMaximum, now - associationsClearedAt >= .seconds(1) {
             associationsClearedAt = now
             endAssociations(idleFor: Limits.associationIdleLeast, at: now)

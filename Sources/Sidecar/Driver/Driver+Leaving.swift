@@ -12,7 +12,7 @@ extension Driver {
     /// The launcher waits for `left` no longer than `Limits.leavingSpan`.
     func leave(then done: @escaping () -> Void) {
         feed(.leaving)
-        let deadline = Now.current().monotonic + Limits.leavingSpan
+        let deadline = MonotonicTime.current() + Limits.leavingSpan
         ping(core.callerLinks) { [self] in
             ping(core.callerLinks) { [self] in awaitYoungFlows(until: deadline, done) }
         }
@@ -35,7 +35,7 @@ extension Driver {
 
     /// Many programs end at once at their signal, with the requests that they have just been given.
     private func awaitYoungFlows(until deadline: MonotonicTime, _ done: @escaping () -> Void) {
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         guard now < deadline, core.hasYoungFlow(at: now) else { return done() }
         loop.assumeIsolated().scheduleTask(in: .milliseconds(5)) { [self] in
             awaitYoungFlows(until: deadline, done)

@@ -76,7 +76,7 @@ extension Driver {
             workloadProcess = process
             startTimeout = .now() + .nanoseconds(Int64(Limits.startTimeout.nanoseconds))
             findPorts()
-            door?.programRuns(patience: Now.current().monotonic + Limits.startTimeout)
+            door?.programRuns(patience: MonotonicTime.current() + Limits.startTimeout)
         case .message(.finish, _): finish()
         case .launcherEnded:
             isOrphan = stage != .stopping && !isSettling

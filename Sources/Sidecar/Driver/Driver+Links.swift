@@ -74,7 +74,7 @@ extension Driver: PeerLinkDelegate {
     /// has gone. One line a second at most, since strangers may have recorded a key.
     private func handshakeFailed(_ link: PeerLink, _ reason: CloseReason, _ detail: String) {
         counters.failedHandshakes += 1
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         guard stage != .stopping, now >= nextHandshakeWarning else { return }
         nextHandshakeWarning = now + Limits.handshakeWarningSpan
         logger.warning("a caller's handshake failed (\(reason.name)): \(detail)")

@@ -51,7 +51,7 @@ extension Driver {
         if workloadProcess != nil {
             // Ports that are published later: what is left of the time in which the program may still be starting.
             let left = UInt64(max(0, (startTimeout - .now()).nanoseconds))
-            door.programRuns(patience: Now.current().monotonic + .init(nanoseconds: left))
+            door.programRuns(patience: MonotonicTime.current() + .init(nanoseconds: left))
         }
         return door
     }

@@ -132,6 +132,7 @@ final class Driver {
     var isStateAwaited = false
     /// Since when nothing else but callees keeps the program from running.
     var calleesAwaitedSince: NIODeadline?
+    var calleesTimer: Scheduled<Void>?
 
     // MARK: Flows and links
 
@@ -206,7 +207,7 @@ final class Driver {
             configuration: configuration, instance: launch.instance, incarnation: launch.incarnation,
             addresses: launch.incarnation > 1
                 ? InstanceFile.read(folder + "/" + MeshPaths.addressesName) : nil,
-            gate: DecisionGate(clock: { Now.current().monotonic }), now: startedAt)
+            gate: DecisionGate(clock: { MonotonicTime.current() }), now: startedAt)
         core.ranges = LaunchRanges(file: InstanceFile.read(folder + "/" + LaunchRanges.fileName))
         core.searchDomains = SearchDomains.read(
             InstanceFile.read(folder + "/resolv.conf") ?? [],
@@ -249,6 +250,7 @@ final class Driver {
         inputs.removeAll(keepingCapacity: inputs.capacity <= 64)
         isHandling = false
         armTimer()
+        checkCallees()
     }
 
     private func handle(_ input: SidecarCore.Input) {
@@ -284,7 +286,7 @@ final class Driver {
         if let timerDeadline, timerDeadline <= deadline { return }
         timer?.cancel()
         timerDeadline = deadline
-        let span = deadline - Now.current().monotonic
+        let span = deadline - MonotonicTime.current()
         let delay = TimeAmount.nanoseconds(Int64(clamping: span.nanoseconds))
         let bound = NIOLoopBound(self, eventLoop: loop)
         timer = loop.scheduleTask(in: delay) { bound.value.timerFired() }

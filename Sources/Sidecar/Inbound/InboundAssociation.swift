@@ -45,7 +45,7 @@ final class InboundAssociation: ChannelInboundHandler, Association {
     private var unanswered: [ByteBuffer]? = []
     /// What came before the socket was NIO's.
     private var held: [ByteBuffer] = []
-    private(set) var lastUse = Now.current().monotonic
+    private(set) var lastUse = MonotonicTime.current()
     private var isOver = false
 
     init(
@@ -152,7 +152,7 @@ final class InboundAssociation: ChannelInboundHandler, Association {
             guard others.count < Limits.answeringPortsMaximum else { return }
             others[port] = Endpoint(destination.address, port).socketAddress
         }
-        lastUse = Now.current().monotonic
+        lastUse = MonotonicTime.current()
         unanswered = nil
         link?.writeDatagram(bytes, on: stream, port: others.isEmpty ? nil : port)
     }
@@ -185,7 +185,7 @@ final class InboundAssociation: ChannelInboundHandler, Association {
 
     func receiveDatagram(_ bytes: ByteBuffer) {
         guard !isOver else { return }
-        lastUse = Now.current().monotonic
+        lastUse = MonotonicTime.current()
         if let frames {
             if let port = target?.port { frames(Array(bytes.readableBytesView), UInt16(port)) }
         } else if context == nil {

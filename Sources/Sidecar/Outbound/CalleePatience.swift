@@ -17,10 +17,21 @@ extension Driver {
             case .unannounced: Limits.calleeAnnouncementTimeout
             case .meeting: Limits.calleeMeetingTimeout
             }
-        guard .now() < since + .nanoseconds(Int64(patience.nanoseconds)) else { return false }
+        let deadline = since + .nanoseconds(Int64(patience.nanoseconds))
+        calleesTimer?.cancel()
+        calleesTimer = nil
+        guard .now() < deadline else { return false }
         let bound = NIOLoopBound(self, eventLoop: loop)
-        loop.scheduleTask(in: .milliseconds(2)) { bound.value.becomeReady() }
+        calleesTimer = loop.scheduleTask(deadline: deadline) { bound.value.becomeReady() }
         return true
+    }
+
+    /// The core has had input, which may end the wait.
+    func checkCallees() {
+        guard stage == .starting, let timer = calleesTimer else { return }
+        timer.cancel()
+        calleesTimer = nil
+        loop.assumeIsolated().execute { self.becomeReady() }
     }
 }
 

@@ -136,7 +136,7 @@ final class DatagramListener: ChannelInboundHandler {
 
     private func isSilenced(_ source: Endpoint) -> Bool {
         guard let until = silenced[source] else { return false }
-        return Now.current().monotonic < until
+        return MonotonicTime.current() < until
     }
 
     /// Forgets what is over.
@@ -171,7 +171,7 @@ final class OutboundAssociation: Association {
     private var others: [UInt16: DatagramListener] = [:]
     /// Where answers come from at the moment; nil where there is no room for one more port.
     private var answering: DatagramListener?
-    private(set) var lastUse = Now.current().monotonic
+    private(set) var lastUse = MonotonicTime.current()
     private var isOver = false
 
     init(
@@ -187,7 +187,7 @@ final class OutboundAssociation: Association {
 
     func send(_ bytes: ByteBuffer, to port: UInt16) {
         guard !isOver else { return }
-        lastUse = Now.current().monotonic
+        lastUse = MonotonicTime.current()
         if let link {
             return link.writeDatagram(bytes, on: stream, port: others.isEmpty ? nil : port)
         }
@@ -208,7 +208,7 @@ final class OutboundAssociation: Association {
 
     func receiveDatagram(_ bytes: ByteBuffer) {
         guard !isOver else { return }
-        lastUse = Now.current().monotonic
+        lastUse = MonotonicTime.current()
         answering?.answer(bytes, to: source)
     }
 
@@ -265,7 +265,7 @@ final class OutboundAssociation: Association {
         for other in others.values { other.dismiss(self, from: source) }
         others = [:]
         answering = nil
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         listener.ended(source, silencedUntil: reason.isDecision ? now + .seconds(1) : nil)
         if reason == .workloadRefused {
             owner.sendPortUnreachable(source: source, destination: listener.endpoint)

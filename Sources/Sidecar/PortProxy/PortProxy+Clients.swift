@@ -45,7 +45,7 @@ extension PortProxy {
     private func stopAccepting(_ index: Int) {
         listeners[index].isFull = true
         _ = mesh_epoll_want(epoll, listeners[index].descriptor, 0, 1)
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         guard now >= nextFullWarning, let entry = listeners[index].entry else { return }
         nextFullWarning = now + .seconds(10)
         log(
@@ -69,7 +69,7 @@ extension PortProxy {
         connection.initialize(
             to: PortProxyConnection(
                 number: lastNumber, listener: listener, client: socket, source: source, stage: stage,
-                since: Now.current().monotonic))
+                since: MonotonicTime.current()))
         connection.pointee.route =
             ways.isSeenAsItself(source) ? listeners[listener].route : listeners[listener].standInRoute
         return connection
@@ -186,7 +186,7 @@ extension PortProxy {
 
     func refusedByProgram(_ connection: UnsafeMutablePointer<PortProxyConnection>) {
         let index = connection.pointee.listener
-        if !listeners[index].hasBeenReached, Now.current().monotonic < patience {
+        if !listeners[index].hasBeenReached, MonotonicTime.current() < patience {
             connection.pointee.route = .client
             return waiting.append((connection, connection.pointee.number))
         }

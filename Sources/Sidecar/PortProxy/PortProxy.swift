@@ -152,7 +152,7 @@ final class PortProxy: @unchecked Sendable {
                 guard let connection = byDescriptor[descriptor], connection.pointee.stage == .open,
                     Int(connection.pointee.client) == descriptor
                 else { continue }
-                clients.append(report(.opened, connection, since: Now.current().monotonic))
+                clients.append(report(.opened, connection, since: MonotonicTime.current()))
             }
             answer.give(clients + datagrams.all)
         }
@@ -297,7 +297,7 @@ final class PortProxy: @unchecked Sendable {
         let dials = waiting
         waiting.removeAll(keepingCapacity: true)
         for (connection, number) in dials where connection.pointee.number == number { dial(connection) }
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         if !greeting.isEmpty {
             greeting.removeAll { connection, number in
                 guard connection.pointee.number == number, connection.pointee.stage == .greeting else {
@@ -337,7 +337,7 @@ final class PortProxy: @unchecked Sendable {
         rule: String? = nil
     ) {
         reports.append(
-            report(event, connection, rule: rule, since: event == .opened ? nil : Now.current().monotonic))
+            report(event, connection, rule: rule, since: event == .opened ? nil : MonotonicTime.current()))
     }
 
     /// - Parameter now: nil where it has just begun.

@@ -51,7 +51,7 @@ final class PortProxyDatagrams {
             PortProxyReport(
                 .opened, client: $0.key.client, port: $0.port, rule: $0.rule, sent: $0.sent,
                 received: $0.received,
-                milliseconds: (Now.current().monotonic - $0.since).milliseconds)
+                milliseconds: (MonotonicTime.current() - $0.since).milliseconds)
         }
     }
 
@@ -66,7 +66,7 @@ final class PortProxyDatagrams {
             guard let client = Endpoint(ends), let association = association(listener, client, ends) else {
                 continue
             }
-            association.lastUse = Now.current().monotonic
+            association.lastUse = MonotonicTime.current()
             association.received &+= UInt64(count)
             deliver(association, bytes, count)
         }
@@ -90,7 +90,7 @@ final class PortProxyDatagrams {
                 if errno == ECONNREFUSED { _ = tryNext(association) }
                 return
             }
-            association.lastUse = Now.current().monotonic
+            association.lastUse = MonotonicTime.current()
             association.sent &+= UInt64(count)
             _ = mesh_answer_datagram(
                 door.listeners[association.key.listener].descriptor, bytes, count, &association.ends)
@@ -115,7 +115,7 @@ final class PortProxyDatagrams {
             }
             return nil
         }
-        let association = Association(key, port, rule: decision.rule, ends: ends, at: Now.current().monotonic)
+        let association = Association(key, port, rule: decision.rule, ends: ends, at: MonotonicTime.current())
         if door.servesSites { association.route = door.ways.isSeenAsItself(client) ? .client : .loopback }
         open(association)
         guard association.socket >= 0 else { return nil }
@@ -170,7 +170,7 @@ final class PortProxyDatagrams {
                 .closed(reason), client: association.key.client, port: association.port,
                 rule: association.rule,
                 sent: association.sent, received: association.received,
-                milliseconds: (Now.current().monotonic - association.since).milliseconds))
+                milliseconds: (MonotonicTime.current() - association.since).milliseconds))
     }
 
     func decideAnew() {

@@ -218,7 +218,7 @@ final class RecordWriter: @unchecked Sendable {
                 lock.wait()
                 continue
             }
-            let now = Now.current().monotonic
+            let now = MonotonicTime.current()
             guard now < deadline, lock.wait(atMost: deadline - now) else { return }
         }
     }

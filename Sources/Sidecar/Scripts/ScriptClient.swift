@@ -171,7 +171,7 @@ final class ScriptClient: ScriptEngine {
 
     /// A new script's time begins.
     private func open() throws(Failure) {
-        deadline = Now.current().monotonic + patience
+        deadline = MonotonicTime.current() + patience
         if channel >= 0, isClosed { end() }
         guard channel < 0 else { return }
         var ends: [Int32] = [-1, -1]
@@ -253,7 +253,7 @@ final class ScriptClient: ScriptEngine {
         if result < 0, errno != EINTR, errno != EAGAIN {
             throw Failure(SystemError("its process"))
         }
-        guard Now.current().monotonic < deadline else {
+        guard MonotonicTime.current() < deadline else {
             throw Failure("the script was ended: it isn't done after \(patience.seconds) s")
         }
     }

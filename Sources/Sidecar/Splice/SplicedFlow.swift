@@ -119,7 +119,7 @@ final class SplicedFlow: WorkloadFlow {
 
     /// - Parameter isLast: a FIN follows at once, and leaves in one packet with these bytes.
     private func pass(_ bytes: UnsafeRawBufferPointer, to end: SplicedSocket, isLast: Bool) {
-        let flags = Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT) | (isLast ? Int32(MSG_MORE) : 0)
+        let flags = SocketEvents.sendFlags(isLast: isLast)
         let sent = send(end.descriptor, bytes.baseAddress, bytes.count, flags)
         guard sent < bytes.count else { return }
         guard sent >= 0 || errno == EAGAIN || errno == EINTR else { return fail(end) }

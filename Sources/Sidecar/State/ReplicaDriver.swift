@@ -104,7 +104,7 @@ final class ReplicaDriver<Replica: SharedState>: ReplicaDriving, @unchecked Send
     func finishTurn() -> Bool {
         guard let job = ownJob, let disk else { return false }
         ownJob = nil
-        pulse?.awaitsDisk(at: Now.current().monotonic)
+        pulse?.awaitsDisk(at: MonotonicTime.current())
         let (outcome, span) = disk.performHere(job)
         handle(outcome, after: span)
         return true

@@ -47,9 +47,9 @@ final class StateDisk: @unchecked Sendable {
     private static func perform(
         _ job: DiskJob, in folder: StateFolder
     ) -> (DiskOutcome, MonotonicTime.Span) {
-        let begun = Now.current().monotonic
+        let begun = MonotonicTime.current()
         let outcome = folder.perform(job)
-        return (outcome, Now.current().monotonic - begun)
+        return (outcome, MonotonicTime.current() - begun)
     }
 
     /// Performs what is queued, gives the folder up and ends. False when the time has passed first.

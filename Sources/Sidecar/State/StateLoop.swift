@@ -252,7 +252,7 @@ final class StateLoop: @unchecked Sendable {
         // Somebody may have stopped reading.
         let most = unsent > Limits.stateOutputPause ? Int32(Limits.stateStallLook.milliseconds) : -1
         guard let deadline = owner?.nextDeadline() else { return most }
-        let left = deadline - Now.current().monotonic
+        let left = deadline - MonotonicTime.current()
         let patience = Int32(clamping: (left.nanoseconds + 999_999) / 1_000_000)
         return most < 0 ? patience : min(most, patience)
     }
@@ -325,7 +325,7 @@ final class StateLoop: @unchecked Sendable {
         unsent -= before - pending
         if pending == 0, connection.isEnding { return drop(connection) }
         if pending > 0, pending < before || connection.lastTaken.nanoseconds == 0 {
-            connection.lastTaken = Now.current().monotonic
+            connection.lastTaken = MonotonicTime.current()
         }
         let isSlow = pending > Limits.stateOutputPause && unsent > memory / Limits.stateOutputPart
         if isSlow != connection.isPaused {
@@ -367,7 +367,7 @@ final class StateLoop: @unchecked Sendable {
 
     /// Closes those who don't take what waits for them, where that holds up themselves or everybody's memory.
     private func giveUpOnStalled() {
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         guard now >= nextLook else { return }
         nextLook = now + Limits.stateStallLook
         let late = clients.values.filter { !$0.output.isEmpty }.sorted { $0.lastTaken < $1.lastTaken }

@@ -92,9 +92,9 @@ enum StateProcess {
 
     /// Repeats the replica's heartbeat while its thread is busy, and gives memory back after a burst of work.
     private static func watch(_ reporter: StateReporter, _ pulse: StatePulse?) {
-        var look = (due: Now.current().monotonic + .seconds(1), used: clock(), wasBusy: true)
+        var look = (due: MonotonicTime.current() + .seconds(1), used: clock(), wasBusy: true)
         while !reporter.channel.wait(for: 0, milliseconds: pulse == nil ? 1000 : 200) {
-            let now = Now.current().monotonic
+            let now = MonotonicTime.current()
             for (replica, message) in pulse?.due(at: now) ?? [] { reporter.send(.send(message, to: replica)) }
             guard now >= look.due else { continue }
             // More than a fiftieth of the last second.

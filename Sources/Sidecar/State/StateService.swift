@@ -265,10 +265,10 @@ final class StateService: SocketUser, TurnUser {
     func close(atMost span: MonotonicTime.Span) -> Bool {
         guard let channel, settings != nil, processID != nil else { return true }
         channel.add(StateRequest.close.frame)
-        var deadline = Now.current().monotonic + span
+        var deadline = MonotonicTime.current() + span
         let latest = deadline + Limits.stateClosingSpan
         while true {
-            let now = Now.current().monotonic
+            let now = MonotonicTime.current()
             guard now < deadline else { return false }
             let events = POLLIN | (channel.flush() ? 0 : POLLOUT)
             _ = channel.wait(for: events, milliseconds: Int32(clamping: (deadline - now).milliseconds) + 1)
@@ -276,7 +276,7 @@ final class StateService: SocketUser, TurnUser {
             while let frame = try? channel.next() {
                 switch try? StateProcessReport(frame) {
                 case .log(let level, let text): handler(.report(.log(level, text)))
-                case .working: deadline = min(latest, Now.current().monotonic + span + .seconds(1))
+                case .working: deadline = min(latest, MonotonicTime.current() + span + .seconds(1))
                 default: break
                 }
             }

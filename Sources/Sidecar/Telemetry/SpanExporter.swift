@@ -32,7 +32,7 @@ final class SpanExporter {
     }
 
     func append(_ record: FlowRecord) {
-        guard queue.append(record, at: Now.current().monotonic), timer == nil else { return }
+        guard queue.append(record, at: MonotonicTime.current()), timer == nil else { return }
         arm()
     }
 
@@ -55,7 +55,7 @@ final class SpanExporter {
 
     private func arm() {
         guard let deadline = queue.deadline else { return }
-        let span = deadline - Now.current().monotonic
+        let span = deadline - MonotonicTime.current()
         let bound = NIOLoopBound(self, eventLoop: loop)
         timer = loop.scheduleTask(in: .nanoseconds(Int64(clamping: span.nanoseconds))) {
             bound.value.timer = nil
@@ -64,7 +64,7 @@ final class SpanExporter {
     }
 
     private func sendNext() {
-        let records = queue.take(at: Now.current().monotonic, isLast: drained != nil)
+        let records = queue.take(at: MonotonicTime.current(), isLast: drained != nil)
         guard !records.isEmpty else {
             if timer == nil { arm() }
             return
@@ -87,7 +87,7 @@ final class SpanExporter {
         _ reply: SpanQueue.Reply, why: String, wait: UInt64? = nil, partly: PartialSuccess? = nil
     ) {
         queue.replied(
-            reply, at: Now.current().monotonic, rejected: partly?.rejected ?? 0,
+            reply, at: MonotonicTime.current(), rejected: partly?.rejected ?? 0,
             wait: wait.map { .seconds(min($0, Limits.spanWaitMaximum.milliseconds / 1000)) },
             jitter: UInt8.random(in: 0...255))
         if reply == .taken, let partly, partly != lastPartly {

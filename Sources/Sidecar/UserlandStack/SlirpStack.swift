@@ -102,7 +102,7 @@ final class SlirpStack {
     /// holds some 65,200 bytes.
     private static let receiveUnit = StackNetwork.transmissionUnit - 44
 
-    private static let startedAt = Now.current().monotonic
+    private static let startedAt = MonotonicTime.current()
 
     private static func callbacks() -> SlirpCb {
         var table = SlirpCb()
@@ -114,7 +114,7 @@ final class SlirpStack {
             Context.of(opaque).delegate.slirpComplained(message.map { String(cString: $0) } ?? "")
         }
         table.clock_get_ns = { _ in
-            Int64(SlirpClock.reading(after: Now.current().monotonic - SlirpStack.startedAt))
+            Int64(SlirpClock.reading(after: MonotonicTime.current() - SlirpStack.startedAt))
         }
         // Timers are for IPv6's router advertisements, which are off.
         table.timer_new = { _, _, _ in nil }
@@ -143,18 +143,17 @@ final class SlirpStack {
     }
 
     /// libslirp answers the workload's keepalive probes itself, so that a program which relies on them would
-    /// never hear that a host outside is gone. The socket probes in its place. UDP's takes none of it.
+    /// never hear that a host outside is gone. The socket probes in its place. Other sockets refuse the first option.
     private static func watchOtherEnd(_ descriptor: Int32) {
         let size = socklen_t(MemoryLayout<Int32>.size)
-        var isOn: Int32 = 1
-        setsockopt(descriptor, SOL_SOCKET, SO_KEEPALIVE, &isOn, size)
         for (option, limit) in [
             (TCP_KEEPIDLE, Limits.keepaliveIdleSeconds), (TCP_KEEPINTVL, Limits.keepaliveIntervalSeconds),
             (TCP_KEEPCNT, Limits.keepaliveProbesMaximum),
         ] {
             var value = limit
-            setsockopt(descriptor, Int32(IPPROTO_TCP), option, &value, size)
+            guard setsockopt(descriptor, Int32(IPPROTO_TCP), option, &value, size) == 0 else { return }
         }
+        SocketOption.set(descriptor, SOL_SOCKET, SO_KEEPALIVE)
     }
 }
 

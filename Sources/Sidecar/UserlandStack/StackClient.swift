@@ -241,7 +241,7 @@ package final class StackClient {
     @discardableResult
     package func allow(_ range: EgressRange, until: MonotonicTime?) -> Bool {
         if ranges.count >= Limits.stackRangesMaximum {
-            let now = Now.current().monotonic
+            let now = MonotonicTime.current()
             ranges = ranges.filter { $0.value.map { now < $0 } ?? true }
         }
         guard ranges[range] != nil || ranges.count < Limits.stackRangesMaximum else { return false }
@@ -257,7 +257,7 @@ package final class StackClient {
 
     private func dropExpired() {
         guard allowances.count + 2 > Limits.stackAllowancesMaximum else { return }
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         allowances = allowances.filter { $0.value.map { now < $0 } ?? true }
     }
 
@@ -292,9 +292,9 @@ package final class StackClient {
         }
         generation = (generation &+ 1) & StackClient.generationMask
         running = Running(
-            channel: StackChannel(descriptor: channel), startedAt: Now.current().monotonic)
+            channel: StackChannel(descriptor: channel), startedAt: MonotonicTime.current())
         awaitReport()
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         served = served.filter(\.value)
         for endpoint in served.keys { command(.serve(endpoint)) }
         for (allowance, until) in allowances where until.map({ now < $0 }) ?? true {
@@ -315,7 +315,7 @@ package final class StackClient {
         settings.starter.endStack()
         isSettled()
         guard let reason else { return }
-        if Now.current().monotonic - running.startedAt >= StackClient.goodLife {
+        if MonotonicTime.current() - running.startedAt >= StackClient.goodLife {
             pause = StackClient.pauses.lowerBound
         }
         delegate?.stack(self, ended: reason)

@@ -48,6 +48,7 @@ package final class UserlandStack {
     private var isEnded = false
     /// Whether a socket was there since memory was last given back.
     private var mayHoldMemory = true
+    private var churn = SocketChurn()
     private var complaintAt = MonotonicTime(nanoseconds: 0)
 
     private static let framesAtOnce = 64
@@ -115,11 +116,18 @@ package final class UserlandStack {
         slirp.serve(socketsToo: !tap.isBlocked)
         inject(slirp)
         if readsFrames || isSettling { takeFrames(slirp) }
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         if let deadline = gate.nextDeadline, deadline <= now {
             perform(slirp) { $0.tick(at: now, effects: &$1) }
         }
         if wasBlocked.0 != tap.isBlocked || wasBlocked.1 != channel.isBlocked { rearm() }
+        switch churn.change(at: now) {
+        case true?: mesh_reuse_large_buffers()
+        case false?:
+            mesh_map_large_buffers()
+            mesh_return_memory()
+        case nil: break
+        }
     }
 
     /// A connection of which nothing is left to read but its fault: its program hears of a reset.
@@ -139,7 +147,7 @@ package final class UserlandStack {
     private func timeout(_ patience: UInt32) -> Int32 {
         var wait = !isIdle ? Int64(patience) : mayHoldMemory ? 1000 : .max
         if let deadline = gate.nextDeadline {
-            let left = (deadline - Now.current().monotonic).milliseconds
+            let left = (deadline - MonotonicTime.current()).milliseconds
             wait = min(wait, Int64(clamping: left) + 1)
         }
         return wait == .max ? -1 : Int32(clamping: wait)
@@ -182,7 +190,7 @@ package final class UserlandStack {
 
     private func take(_ frame: UnsafeRawBufferPointer, _ slirp: SlirpStack, hasHeard: Bool) {
         var effects = borrowEffects()
-        gate.receive(frame.bytes, at: Now.current().monotonic, hasHeard: hasHeard, effects: &effects)
+        gate.receive(frame.bytes, at: .current(), hasHeard: hasHeard, effects: &effects)
         for effect in effects { perform(effect, slirp, received: frame) }
         returnEffects(&effects)
     }
@@ -218,7 +226,7 @@ package final class UserlandStack {
             guard let received else { return }
             give(received, to: slirp, flow: flow)
             if !current.hasOpened {
-                let now = Now.current().monotonic
+                let now = MonotonicTime.current()
                 perform(slirp) { $0.failed(flow, at: now, effects: &$1) }
             }
         case .inject(let frame, let flow): give(frame, to: slirp, flow: flow)
@@ -284,7 +292,7 @@ package final class UserlandStack {
     }
 
     private func take(_ command: StackCommand, _ slirp: SlirpStack) {
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         switch command {
         case .answer(let id, let answer):
             perform(slirp) { $0.answer(id, answer, at: now, effects: &$1) }
@@ -349,7 +357,7 @@ package final class UserlandStack {
 
 extension UserlandStack: SlirpDelegate {
     func slirpWrote(_ frame: UnsafeRawBufferPointer) {
-        switch gate.passes(frame.bytes, at: Now.current().monotonic) {
+        switch gate.passes(frame.bytes, at: .current()) {
         case .pass: tap.write(frame)
         case .drop: break
         case .answer(let reset): injections.append(reset)
@@ -364,23 +372,24 @@ extension UserlandStack: SlirpDelegate {
         current.hasOpened = true
         mayHoldMemory = true
         var effects: [StackGate.Effect] = []
-        let question = gate.registered(current.flow, at: Now.current().monotonic, effects: &effects)
+        let question = gate.registered(current.flow, at: .current(), effects: &effects)
         for case .report(let report) in effects { self.report(report) }
         guard let question, let flow = current.flow else { return }
         accept(question, flow)
     }
 
     func slirpWillClose(_ descriptor: Int32) {
+        churn.closed()
         let flow = flows.removeValue(forKey: descriptor)
         if let flow, sockets[flow] == descriptor { sockets[flow] = nil }
         var effects: [StackGate.Effect] = []
-        gate.unregistered(flow, at: Now.current().monotonic, effects: &effects)
+        gate.unregistered(flow, at: .current(), effects: &effects)
         for case .report(let report) in effects { self.report(report) }
     }
 
     func slirpComplained(_ message: String) {
         // The workload decides how often; a line a second says it.
-        let now = Now.current().monotonic
+        let now = MonotonicTime.current()
         guard now - complaintAt >= .seconds(1) else { return }
         complaintAt = now
         UserlandStack.log("libslirp: \(message)")

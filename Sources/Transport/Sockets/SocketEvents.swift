@@ -38,6 +38,8 @@ package final class SocketEvents {
     private var atEnd: [any TurnUser] = []
     /// Those whose `endTurn` is being called.
     private var ending: [any TurnUser] = []
+    private var polling = BusyPolling()
+    private var bytesReadInTurn = 0
 
     /// To be called on the event loop, which has one such object at a time.
     package init(eventLoop: any EventLoop) throws(SystemError) {
@@ -117,12 +119,24 @@ package final class SocketEvents {
     private func tell(_ ready: UnsafeBufferPointer<mesh_readiness>) {
         let isFirst = !isTelling
         isTelling = true
+        if isFirst {
+            bytesReadInTurn = 0
+            polling.beginTurn(
+                at: .current(), polled: MonotonicTime.Span(nanoseconds: mesh_loop_take_polled()))
+        }
         for one in ready {
             let descriptor = Int(one.descriptor)
             if descriptor < users.count, let user = users[descriptor] { user.ready(one.events) }
         }
         guard isFirst else { return }
         isTelling = false
+        endTurns()
+        if polling.endTurn(at: .current(), sockets: ready.count, bytesRead: bytesReadInTurn) {
+            mesh_loop_poll_next(BusyPolling.span.nanoseconds)
+        }
+    }
+
+    private func endTurns() {
         guard !atEnd.isEmpty else { return }
         // What they want done after it is for the event loop's next turn, in which others have theirs.
         swap(&atEnd, &ending)
@@ -191,6 +205,7 @@ package final class SocketEvents {
             }
         }
         if count > 0 {
+            bytesReadInTurn &+= count
             if count == limit { readBytes = min(limit * 4, SocketEvents.readBytesMost) }
             return .bytes(buffer, isAll: count < limit)
         }
@@ -225,7 +240,7 @@ package final class SocketEvents {
     /// - Parameter isLast: a FIN follows at once, and may leave with the last of the bytes.
     /// - Returns: how many bytes; 0 where there is no room now, and -1 where the connection has failed.
     package static func send(_ buffers: inout [ByteBuffer], to socket: Int32, isLast: Bool) -> Int {
-        let flags = isLast ? sendFlags | Int32(MSG_MORE) : sendFlags
+        let flags = sendFlags(isLast: isLast)
         let sent =
             buffers.count == 1
             ? send(buffers[0], to: socket, flags) : send(several: buffers, to: socket, flags)
@@ -244,7 +259,9 @@ package final class SocketEvents {
         return sent
     }
 
-    private static let sendFlags = Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT)
+    package static func sendFlags(isLast: Bool) -> Int32 {
+        Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT) | (isLast ? Int32(MSG_MORE) : 0)
+    }
 
     private static func send(_ buffer: ByteBuffer, to socket: Int32, _ flags: Int32) -> Int {
         buffer.withUnsafeReadableBytes { Glibc.send(socket, $0.baseAddress, $0.count, flags) }

@@ -1,0 +1,39 @@
+import Primitives
+
+/// Decides when the event loop polls for a moment before it sleeps.
+///
+/// Waking an idle processor can take as long as passing a small message on. While two programs exchange such messages in
+/// lockstep, a sidecar waits for its program and for its peer in turns. It polls for the side whose last four answers came quickly.
+/// Bulk, many busy connections and a processor that others need all end the polling.
+package struct BusyPolling {
+    package static let span = MonotonicTime.Span(nanoseconds: 120_000)
+    private static let smallBytes = 4 << 10
+    /// A poll that lasts this long has yielded its processor to a busy program. A sleeper would have been woken at once.
+    private static let stall = MonotonicTime.Span.milliseconds(1)
+    private static let pauseMaximum = MonotonicTime.Span.seconds(5)
+    /// Every second one of the last eight waits.
+    private static let sameSide: UInt8 = 0b1010_1010
+
+    /// A bit for each wait, the latest lowest: whether it was short.
+    private var shortWaits: UInt8 = 0
+    private var waitStart = MonotonicTime(nanoseconds: 0)
+    private var pauseEnd = MonotonicTime(nanoseconds: 0)
+
+    package init() {}
+
+    /// - Parameter polled: how much of the wait was spent polling.
+    package mutating func beginTurn(at now: MonotonicTime, polled: MonotonicTime.Span) {
+        // A sleeper's wait includes its waking.
+        let limit = polled.nanoseconds == 0 ? Self.span * 3 / 2 : Self.span
+        shortWaits = shortWaits << 1 | (now - waitStart <= limit ? 1 : 0)
+        // Stalls then take half a percent of the time.
+        if polled >= Self.stall { pauseEnd = now + min(polled * 200, Self.pauseMaximum) }
+    }
+
+    /// - Returns: whether to poll in the next wait.
+    package mutating func endTurn(at now: MonotonicTime, sockets: Int, bytesRead: Int) -> Bool {
+        waitStart = now
+        if sockets != 1 || !(1...Self.smallBytes).contains(bytesRead) { shortWaits = 0 }
+        return shortWaits & Self.sameSide == Self.sameSide && now >= pauseEnd
+    }
+}
