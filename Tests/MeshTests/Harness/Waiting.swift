@@ -14,13 +14,16 @@ func awaited<Value>(
 ) async throws -> Value {
     let deadline = ContinuousClock.now + limit
     while true {
+        let start = ContinuousClock.now
         if let value = try await question() { return value }
         if ContinuousClock.now > deadline {
             let failure = "\(what()) did not come about within \(limit)"
             Issue.record(Comment(rawValue: failure), sourceLocation: sourceLocation)
             throw HarnessError(failure)
         }
-        try await Task.sleep(for: .milliseconds(10))
+        // A question that runs a command would otherwise keep a processor from the programs that it waits for.
+        let pause: Duration = (ContinuousClock.now - start) * 2
+        try await Task.sleep(for: min(max(pause, .milliseconds(10)), .milliseconds(300)))
     }
 }
 

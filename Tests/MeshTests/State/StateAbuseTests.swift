@@ -169,12 +169,12 @@ struct StateAbuseTests {
             answers = store.makefile("rb")
             assert all(answers.readline() == b"+OK\\r\\n" for _ in range(60))
             sender.join()
-            # A short string's growth to a long one, byte by byte.
+            # Each of these stores the whole string: 800 MiB from one small write.
             assert ask("SETRANGE", "grown", (8 << 20) - 1, "x").startswith(b":")
             with connect() as store:
-                store.sendall(bulk("APPEND", "grown", "y") * 1000)
+                store.sendall(bulk("APPEND", "grown", "y") * 100)
                 answers = store.makefile("rb")
-                assert [answers.readline() for _ in range(1000)][-1] == b":%d\\r\\n" % ((8 << 20) + 1000)
+                assert [answers.readline() for _ in range(100)][-1] == b":%d\\r\\n" % ((8 << 20) + 100)
             """)
         #expect(outcome.line == "done", "\(outcome)")
     }
