@@ -142,10 +142,11 @@ class Bench:
             self.processes.end(bulk)
             time.sleep(0.5)
 
-    def other_pair(self, datapath):
-        name = f"other-{datapath}"
+    def other_pair(self, kind):
+        name = f"other-{kind}"
         if name not in self.topology.paths:
-            self.topology.raise_extra(name, lambda: self.mesh.pair(datapath, "other"))
+            how = ("veth", name, f"127.0.0.1:{free_port()}") if kind == "sealed" else (kind, "other")
+            self.topology.raise_extra(name, lambda: self.mesh.pair(*how))
         return self.topology.paths[name]
 
     # Memory, once a run

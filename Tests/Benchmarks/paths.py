@@ -5,6 +5,7 @@ can't have is left out by name.
     slirp4netns   client ─[slirp4netns]─ server                        one hop, not encrypted
     haproxy       client ─ haproxy ═mTLS═ haproxy ─ server             no namespaces
     pooled        the same, speaking HTTP: requests share h2 connections between the two
+    relay         client ─ haproxy ─ server                            plain TCP: the cost of a second connection
     judged        client ─[slirp4netns]─ haproxy ═mTLS═ haproxy ─[slirp4netns]─ server
     veth          client ─[mesh]─ server                               as between two workloads of one user and host
     sealed        client ─[mesh]═════════════════[mesh]─ server        as between two hosts
@@ -157,9 +158,7 @@ class Topology:
         certificates = self.certificates()
         alpn = "alpn h2,http/1.1" if mode == "http" else ""
         reuse = "http-reuse always" if mode == "http" else ""
-        head = f"global\n  maxconn 8192\ndefaults\n  mode {mode}\n" + "".join(
-            f"  timeout {kind}\n" for kind in ("connect 5s", "client 3600s", "server 3600s"))
-        near, far = head, head
+        near = far = haproxy_head(mode)
         for index, (front, server) in enumerate(ways):
             between = free_port()
             near += (
@@ -170,14 +169,14 @@ class Topology:
                 f"listen far{index}\n  bind 127.0.0.1:{between} ssl crt {certificates}/server.pem"
                 f" ca-file {certificates}/ca.pem verify required {alpn}\n  {reuse}\n"
                 f"  server server 127.0.0.1:{server}\n")
-        started = []
-        for side, text in (("far", far), ("near", near)):
-            file = f"{self.folder}/haproxy-{name}-{side}.cfg"
-            with open(file, "w") as out:
-                out.write(text)
-            process = self.processes.start(f"haproxy-{name}-{side}", ["haproxy", "-db", "-f", file])
-            started.append(process.pid)
-        return started
+        return [self.start_haproxy(f"{name}-{side}", text) for side, text in (("far", far), ("near", near))]
+
+    def start_haproxy(self, name, text):
+        """Returns its process id."""
+        file = f"{self.folder}/haproxy-{name}.cfg"
+        with open(file, "w") as out:
+            out.write(text)
+        return self.processes.start(f"haproxy-{name}", ["haproxy", "-db", "-f", file]).pid
 
     def certificates(self):
         """A root and two leaves of P-256, made once."""
@@ -203,6 +202,11 @@ class Topology:
                     with open(f"{folder}/{name}.{part}") as file:
                         out.write(file.read())
         return folder
+
+
+def haproxy_head(mode):
+    return f"global\n  maxconn 8192\ndefaults\n  mode {mode}\n" + "".join(
+        f"  timeout {kind}\n" for kind in ("connect 5s", "client 3600s", "server 3600s"))
 
 
 def needs(*programs):
@@ -240,6 +244,15 @@ def pooled(topology):
     return Path("pooled", [], "127.0.0.1", None, web, lambda: pair)
 
 
+def relay(topology):
+    needs("haproxy")
+    _, server = topology.servers_on_host()
+    web = free_port()
+    text = haproxy_head("tcp") + f"listen relay\n  bind 127.0.0.1:{web}\n  server server 127.0.0.1:{server}\n"
+    process = topology.start_haproxy("relay", text)
+    return Path("relay", [], "127.0.0.1", None, web, lambda: [process])
+
+
 def judged(topology):
     server_enter, server_slirp, control = topology.namespace("judged-server")
     forwarded = free_port(), free_port()
@@ -255,5 +268,5 @@ def judged(topology):
     return Path("judged", enter, "10.0.2.2", *fronts, lambda: proxies)
 
 
-for maker in (loopback, slirp4netns, haproxy, pooled, judged):
+for maker in (loopback, slirp4netns, haproxy, pooled, relay, judged):
     Topology.makers[maker.__name__] = maker

@@ -51,7 +51,7 @@ SHOWN = [
     BULK, CPU, P50, P99, REQUESTS, NEW4, NEW16, IDLE, IDLE_ALONE, BESIDE_P50, BESIDE, BESIDE_ALONE, BESIDE_OTHER,
     START, *MEMORY.values(),
 ]
-PATHS = ["loopback", "slirp4netns", "haproxy", "pooled", "judged", *TUNNELS, *OURS]
+PATHS = ["loopback", "slirp4netns", "haproxy", "pooled", "relay", "judged", *TUNNELS, *OURS]
 
 
 class Goal:
@@ -171,6 +171,7 @@ GOALS = [
     Ratio(NEW16, "judged", MORE, {"veth": (10, 14), "slirp": (4, None)}),
     Ratio(NEW4, "pooled", MORE, {"veth": (1.0, None), "sealed": (0.8, None)}),
     Ratio(NEW16, "pooled", MORE, {"veth": (1.0, None), "sealed": (0.8, None)}),
+    Ratio(NEW16, "relay", MORE, {}),
     Ratio(NEW16, "nebula", MORE, {"sealed": (1.2, None), "slirp": (0.9, None)}),
     Ratio(NEW16, "wireguard", MORE, {}),
     OwnRatio(IDLE_RATIO, "itself without", [IDLE, IDLE_ALONE], MORE, {"veth": (0.7, 0.9)}),
