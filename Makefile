@@ -10,11 +10,19 @@ DESTDIR ?=
 SWIFT   := Scripts/swift
 OURS    := Package.swift Sources Tests
 
-.PHONY: demo test test-long build bench fuzz fmt lint install uninstall deb release clean
+.PHONY: demo preview test test-long build bench fuzz fmt lint install uninstall deb release clean
 
 demo: build
 	@Scripts/set-up demo
 	@Scripts/demo
+
+# The same demo from an unoptimized build, which is too slow to install or to measure.
+preview:
+	@Scripts/set-up build demo
+	@MESH_BUILD_PRODUCTS=1 MESH_BUILD_ONCE=1 $(SWIFT) build --scratch-path .build/preview -debug-info-format none \
+		--disable-index-store -Xswiftc -Onone -Xswiftc -no-emit-module-separately-wmo -Xswiftc -use-ld=lld
+	@MESH_BIN="$(CURDIR)/.build/preview/debug" Scripts/demo
+	@echo "This build is unoptimized. To use mesh, run: make build"
 
 test:
 	@Scripts/test
