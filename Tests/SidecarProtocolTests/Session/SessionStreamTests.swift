@@ -116,6 +116,11 @@ struct SessionStreamTests {
     @Test("a window doubles where a quick reader empties it, up to its limit")
     func growth() throws {
         let pair = try SessionPair.established()
+        // Replaces the handshake's round trip of zero by one of 10 ms.
+        pair.ends[1].session.clocks.rekeyed(at: pair.now.monotonic)
+        pair.ends[1].session.appendPing(at: pair.now.monotonic)
+        pair.advance(.milliseconds(10))
+        pair.pump()
         let id = pair.openStream()
         for _ in 0..<40 { send(large, on: id, from: 0, in: pair) }
         #expect(
