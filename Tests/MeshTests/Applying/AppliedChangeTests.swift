@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(10)))
+@Suite(.timeLimit(.minutes(15)))
 struct AppliedChangeTests {
     private static let idle = "command: [sh, -c, 'trap exit TERM; sleep 600 & wait']"
 

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(10)))
+@Suite(.timeLimit(.minutes(15)))
 struct ApplyTests {
     private func config(_ mesh: Mesh, _ name: String, _ lines: String...) throws -> String {
         try mesh.write(

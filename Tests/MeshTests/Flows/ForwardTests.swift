@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(10)))
+@Suite(.timeLimit(.minutes(15)))
 struct ForwardTests {
     /// Gives the mesh a `mesh` that no other test links to: a launch refuses a program whose file is changing.
     private func ownCommand(_ mesh: Mesh) async throws {

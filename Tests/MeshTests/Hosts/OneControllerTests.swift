@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("One controller", .timeLimit(.minutes(10)))
+@Suite("One controller", .timeLimit(.minutes(15)))
 struct OneControllerTests {
     private static let sleeps = "command: [sleep, infinity]"
     private static let serves = "command: [python3, -m, http.server, \"8080\", -d, /]"

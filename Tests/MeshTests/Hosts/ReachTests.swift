@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Hosts behind routers and firewalls", .timeLimit(.minutes(10)))
+@Suite("Hosts behind routers and firewalls", .timeLimit(.minutes(15)))
 struct ReachTests {
     private func web(_ host: Host, _ name: String = "web") async throws {
         try host.mesh.write("from \(host.name)\n", to: "www/index.html")

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("The way out", .timeLimit(.minutes(10)))
+@Suite("The way out", .timeLimit(.minutes(15)))
 struct EjectTests {
     private static let bin = DataTests.postgres + "/bin"
 

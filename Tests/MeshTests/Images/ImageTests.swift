@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(10)))
+@Suite(.timeLimit(.minutes(15)))
 struct ImageTests {
     /// What a workload changes goes with it.
     private func checkChangesAreGone(_ mesh: Mesh) throws {

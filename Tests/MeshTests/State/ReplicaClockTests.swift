@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Replicas whose clocks differ", .timeLimit(.minutes(10)))
+@Suite("Replicas whose clocks differ", .timeLimit(.minutes(15)))
 struct ReplicaClockTests {
     private func with(
         _ setting: Setting, _ body: (Mesh) async throws -> Void

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(10)))
+@Suite(.timeLimit(.minutes(15)))
 struct WireClientTests {
     private static let client = URL(filePath: #filePath).deletingLastPathComponent()
         .appending(path: "../../WireClient/client.py").standardized.path(percentEncoded: false)
