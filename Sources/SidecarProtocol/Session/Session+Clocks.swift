@@ -13,8 +13,9 @@ struct SessionClocks {
     private var pinged: (number: UInt64, at: MonotonicTime)?
     private var pingCount: UInt64 = 0
     private(set) var roundTrip: MonotonicTime.Span?
-    /// The shortest one: what the path takes when nothing waits in its queues.
+    /// The shortest one under these keys and the former ones: the path's time when nothing waits in its queues.
     private(set) var shortestRoundTrip: MonotonicTime.Span?
+    private var shortestSinceRekey: MonotonicTime.Span?
 
     init(start: MonotonicTime, isInitiator: Bool) {
         self.isInitiator = isInitiator
@@ -35,8 +36,9 @@ struct SessionClocks {
 
     /// The responder waits a little longer, so that the two don't begin together.
     mutating func rekeyed(at now: MonotonicTime) {
-        // A path may change in an hour; only this hour's measurements count.
-        shortestRoundTrip = nil
+        // A path may change, so measurements expire.
+        shortestRoundTrip = shortestSinceRekey ?? shortestRoundTrip
+        shortestSinceRekey = nil
         handshakeDeadline = nil
         rekeyDue = now + Limits.rekeySpan + (isInitiator ? .seconds(0) : .seconds(60))
     }
@@ -62,6 +64,7 @@ struct SessionClocks {
         roundTrip = span
         let shortest = min(shortestRoundTrip ?? span, span)
         shortestRoundTrip = shortest
+        shortestSinceRekey = min(shortestSinceRekey ?? span, span)
         return number == 1
             || number < Self.firstPingsMaximum && Self.doubtfulNanoseconds.contains(shortest.nanoseconds)
     }

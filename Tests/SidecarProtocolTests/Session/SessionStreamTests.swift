@@ -121,6 +121,7 @@ struct SessionStreamTests {
         pair.ends[1].session.appendPing(at: pair.now.monotonic)
         pair.advance(.milliseconds(10))
         pair.pump()
+        pair.ends[1].session.clocks.rekeyed(at: pair.now.monotonic)
         let id = pair.openStream()
         for _ in 0..<40 { send(large, on: id, from: 0, in: pair) }
         #expect(
