@@ -16,6 +16,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct ImageChanges {
     let folder: String
@@ -130,7 +131,7 @@ struct ImageChanges {
                 let gone = "\(part).gone-\(getpid())"
                 try checked(rename(part, gone), "can't put \(part) aside")
             }
-            try SmallFile.replace(folder + "/base", Array(base.utf8))
+            try record(base, in: folder + "/base")
         }
         for (part, mode): (String, mode_t) in [(upper, 0o755), (work, 0o700), (folder + "/volumes", 0o700)] {
             guard !Folders.exists(part) else { continue }
@@ -139,6 +140,13 @@ struct ImageChanges {
             // Whatever the caller's umask is: the first becomes the program's root.
             chmod(part, mode)
         }
+    }
+
+    /// If a power failure lost this file, the next start would discard all that the program has written.
+    private func record(_ base: String, in file: String) throws(LaunchFailure) {
+        try SmallFile.replace(file, Array(base.utf8))
+        guard isKept else { return }
+        try checked(Durable.sync(file) && Durable.syncName(file) ? 0 : -1, "can't write \(file)")
     }
 
     /// Puts the scratch folders of another version aside.
@@ -150,7 +158,7 @@ struct ImageChanges {
             try checked(rename(scratch, "\(scratch).gone-\(getpid())"), "can't put \(scratch) aside")
         }
         if let base {
-            try SmallFile.replace(scratch + "-base", Array(base.utf8))
+            try record(base, in: scratch + "-base")
         } else {
             unlink(scratch + "-base")
         }

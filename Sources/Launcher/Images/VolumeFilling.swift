@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 enum VolumeFilling {
     /// Does nothing where the volume is there. Others that fill it at the same time have the same to put there.
@@ -51,6 +52,11 @@ enum VolumeFilling {
             throw LaunchFailure(
                 "can't fill a volume with what the image has there: cp ended with \(status.text)",
                 fix: "check whether the disk of the state directory has room")
+        }
+        guard FileBytes.names(in: folder).isEmpty || Durable.syncDisk(of: folder) else {
+            defer { Folders.remove(folder) }
+            throw LaunchFailure(
+                "can't fill a volume: \(errorText(errno))", fix: "check the disk of \(folder)")
         }
     }
 }

@@ -4,6 +4,7 @@ import Applications
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct AppliedManifests {
     let files: [String]
@@ -116,7 +117,8 @@ struct AppliedManifests {
         let draft = "\(place).\(getpid())"
         let target = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
         defer { if target >= 0 { close(target) } }
-        guard target >= 0, writeAll(target, file.bytes), fchmod(target, 0o444) == 0, rename(draft, place) == 0
+        guard target >= 0, writeAll(target, file.bytes), fchmod(target, 0o444) == 0, fsync(target) == 0,
+            Durable.rename(draft, to: place)
         else {
             let code = errno
             unlink(draft)

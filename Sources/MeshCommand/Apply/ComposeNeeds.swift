@@ -4,6 +4,7 @@
 import Applications
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct ComposeNeeds {
     let paths: MeshPaths
@@ -75,6 +76,7 @@ struct ComposeNeeds {
         }
         let draft = "\(place).\(getpid())"
         try ComposeNeeds.write(content, to: draft)
+        guard Durable.sync(draft) else { throw DiskRoom.failure(place) }
         chmod(draft, mode_t(file.mode))
         if let owner = file.owner, owner != "0:0", let launcher = ProgramSearch.own("mesh-launch") {
             let run = try ToolRun.run([launcher, "--inside-ids", "chown", owner, draft])
@@ -85,7 +87,7 @@ struct ComposeNeeds {
                     fix: "take uid and gid out, or have subordinate ids set aside (usermod --add-subuids)")
             }
         }
-        guard rename(draft, place) == 0 else {
+        guard Durable.rename(draft, to: place) else {
             throw Complaint("\(place) can't be written: \(errorText(errno))", fix: "check its directory")
         }
     }

@@ -5,6 +5,7 @@
 
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct BlobStaging {
     let layout: String
@@ -32,10 +33,10 @@ struct BlobStaging {
         for name in entries(of: own) {
             let path = "\(own)/\(name)"
             let isKnown = FileStatus(path, followsLink: false)?.isLink == true
-            guard (isKnown ? unlink(path) : rename(path, "\(shared)/\(name)")) == 0 else {
+            guard isKnown || Durable.sync(path) && rename(path, "\(shared)/\(name)") == 0 else {
                 throw ImageTrouble.unwritable(shared)
             }
-            // rename(2) leaves both names if another pull has linked this file there.
+            // Also after rename(2), which leaves both names if another pull has linked this file there.
             unlink(path)
         }
         guard rmdir(own) == 0, rmdir(layout + "/blobs") == 0 else { throw ImageTrouble.unwritable(layout) }

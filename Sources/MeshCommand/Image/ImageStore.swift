@@ -4,7 +4,7 @@
 //
 //   skopeo copies into a layout of its own below `coming` (`BlobStaging`). A layer that is here already isn't
 //   sent again, also after a copy that broke off. umoci unpacks it beside that. Both are renamed to their places once
-//   they are whole, and only then is the name there. So nothing that is half done is ever found. Before that, files of layers
+//   they are whole and on the disk, and only then is the name there. So nothing that is half done is ever found. Before that, files of layers
 //   that other images have, too, become links to theirs (`TreeLinks`).
 //
 //   An image whose name goes to another one stays pinned by its digest, for as long as an order or its predecessor names it.
@@ -15,6 +15,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct ImageStore {
     let paths: MeshPaths
@@ -142,7 +143,7 @@ struct ImageStore {
             umoci raw unpack $4 --image "$1:image" "$2" >&2 || exit
             draft=$2 place=$3 mesh=$5; shift 5
             for other; do "$mesh" \(TreeLinks.verb) "$draft" "$other"; done
-            exec mv -T -- "$draft" "$place"
+            sync -f "$draft" && exec mv -T -- "$draft" "$place"
             """
         let mesh = ProgramSearch.own("mesh") ?? "mesh"
         let run = try InsideRun.unpack(
@@ -184,18 +185,19 @@ struct ImageStore {
     }
 
     private func keep(_ layout: String, at place: String) throws(Complaint) {
-        guard FileStatus(place) == nil, rename(layout, place) < 0, errno != EEXIST, errno != ENOTEMPTY else {
-            // Of the same blobs, which are beside the one as beside the other.
-            return
-        }
-        throw ImageTrouble.unwritable(place)
+        guard FileStatus(place) == nil else { return }
+        // Another pull may be first, with the same blobs.
+        guard ["index.json", "oci-layout"].allSatisfy({ Durable.sync("\(layout)/\($0)") }),
+            Durable.rename(layout, to: place) || errno == EEXIST || errno == ENOTEMPTY
+        else { throw ImageTrouble.unwritable(place) }
     }
 
     private func write(_ image: StoredImage, to path: String) throws(Complaint) {
         let draft = "\(path).\(getpid())"
         let file = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
         defer { if file >= 0 { close(file) } }
-        guard file >= 0, writeAll(file, image.encoded()), fsync(file) == 0, rename(draft, path) == 0 else {
+        guard file >= 0, writeAll(file, image.encoded()), fsync(file) == 0, Durable.rename(draft, to: path)
+        else {
             let complaint = ImageTrouble.unwritable(path)
             unlink(draft)
             throw complaint
@@ -235,7 +237,9 @@ struct ImageStore {
         for name in entries(of: paths.imageTreesFolder) {
             let place = "\(paths.imageTreesFolder)/\(name)"
             let tree = open(place, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-            if !trees.contains(place), tree < 0 || flock(tree, LOCK_EX | LOCK_NB) == 0 { over.append(place) }
+            if !trees.contains(place), tree < 0 || flock(tree, LOCK_EX | LOCK_NB) == 0 {
+                over.append(setAside(place))
+            }
             if tree >= 0 { close(tree) }
         }
         let hashes = Set(known.map(\.hash))
@@ -246,13 +250,20 @@ struct ImageStore {
                 needed.formUnion(
                     ImageDocument.blobs(in: layout).map { String($0.dropFirst("sha256:".count)) })
             } else {
-                over.append(layout)
+                over.append(setAside(layout))
             }
         }
         let blobs = paths.imageBlobsFolder + "/sha256"
         for blob in entries(of: blobs) where !needed.contains(blob) { unlink("\(blobs)/\(blob)") }
         guard !over.isEmpty else { return }
         _ = try InsideRun.run(["rm", "-rf", "--"] + over)
+    }
+
+    /// A removal may be interrupted, and the next pull would take the rest for the whole. The parent stays the same, since moving a
+    /// directory needs the right to write to it.
+    private func setAside(_ place: String) -> String {
+        let aside = "\(ComposeFolder.folder(of: place))/gone-\(UInt64.random(in: 0...(.max)))"
+        return rename(place, aside) == 0 ? aside : place
     }
 
     /// - Returns: the pinned images that orders still name.

@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum DomainChange {
     /// Workloads must have ended: their identities are the old domain's.
@@ -57,7 +58,7 @@ enum DomainChange {
             try KeyFiles.makeFolder(fresh)
             try KeyFiles.replace(fresh + "/bundle", given.bundle.encoded)
             try KeyFiles.replace(fresh + "/discovery.key", given.discoveryKey.bytes)
-            guard rename(fresh, paths.trustFolder) == 0 else {
+            guard Durable.rename(fresh, to: paths.trustFolder) else {
                 throw Complaint(
                     "\(paths.trustFolder) can't be put in place: \(errorText(errno))",
                     fix: "check the directory"

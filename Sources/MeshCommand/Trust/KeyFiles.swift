@@ -5,6 +5,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum KeyFiles {
     /// A folder of one's own, 0700; made where it is missing, with those above it.
@@ -55,7 +56,7 @@ enum KeyFiles {
         if owner(of: path) != geteuid(), let former = FileStatus(path) {
             chmod(fresh, mode_t(former.permissions & 0o644))
         }
-        guard rename(fresh, path) == 0 else {
+        guard Durable.rename(fresh, to: path) else {
             throw Complaint("\(path) can't be put in place: \(errorText(errno))", fix: "check the directory")
         }
     }

@@ -2,6 +2,7 @@ import ArgumentParser
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct TrustRotate: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -141,7 +142,7 @@ struct RehearsalOptions: ParsableArguments {
 
 extension KeyFiles {
     static func move(_ from: String, _ to: String) throws(Complaint) {
-        guard rename(from, to) == 0 else {
+        guard Durable.rename(from, to: to) else {
             throw Complaint(
                 "\(from) can't be moved to \(to): \(errorText(errno))", fix: "check the directory")
         }

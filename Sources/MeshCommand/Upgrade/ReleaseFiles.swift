@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum ReleaseFile: String, CaseIterable {
     case sidecar = "mesh-sidecar"
@@ -49,7 +50,7 @@ enum ReleaseFile: String, CaseIterable {
     }
 
     func commit(in folder: String) throws(Complaint) {
-        guard rename(fresh(in: folder), path(in: folder)) == 0 else { throw unwritten(in: folder) }
+        guard Durable.rename(fresh(in: folder), to: path(in: folder)) else { throw unwritten(in: folder) }
     }
 
     /// No file takes its place before all are written, so a full disk changes nothing.

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct VolumeBackup: Verb {
     static let configuration = CommandConfiguration(
@@ -65,11 +66,15 @@ struct VolumeBackup: Verb {
         let run = try InsideRun.run(
             ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs"] + packing
                 + ["--force-local", "--file", draft, "--directory", folder, "--", volume.name])
-        guard run.hasSucceeded || run.status >> 8 == 1, rename(draft, file) == 0 else {
+        guard run.hasSucceeded || run.status >> 8 == 1 else {
             unlink(draft)
             throw Complaint(
                 "\(volume.title) can't be written to \(file): \(ImageTrouble.lastWords(run.complaints))",
                 fix: "check whether the file's disk has room")
+        }
+        guard Durable.sync(draft), Durable.rename(draft, to: file) else {
+            defer { unlink(draft) }
+            throw DiskRoom.failure(file)
         }
         return run.hasSucceeded
     }

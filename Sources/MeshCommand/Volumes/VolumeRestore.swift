@@ -11,6 +11,7 @@ import CLinuxShims
 import Glibc
 import Placement
 import SidecarProtocol
+import SystemIO
 
 struct VolumeRestore: Verb {
     static let configuration = CommandConfiguration(
@@ -119,7 +120,7 @@ struct VolumeRestore: Verb {
                 "\(file) can't be restored: \(ImageTrouble.lastWords(run.complaints))",
                 fix: "name a file of mesh volume backup")
         }
-        guard VolumeRestore.exchange(whole, volume.folder) else {
+        guard VolumeRestore.exchange(whole, volume.folder), Durable.syncName(volume.folder) else {
             throw ImageTrouble.unwritable(volume.folder)
         }
         // What was there before.

@@ -94,10 +94,7 @@ enum OwnFiles {
 
     /// Waits until a rename or a new file of the folder is on the disk.
     static func synchronize(folder path: String) throws(FileError) {
-        let folder = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        guard folder >= 0 else { throw FileError(path, call: "open") }
-        defer { close(folder) }
-        guard fsync(folder) == 0 else { throw FileError(path, call: "fsync") }
+        guard Durable.sync(path) else { throw FileError(path, call: "fsync") }
     }
 
     static func parent(of path: String) -> String {

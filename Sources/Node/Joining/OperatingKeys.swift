@@ -14,6 +14,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 struct OperatingKeys {
@@ -74,7 +75,7 @@ struct OperatingKeys {
             next.contents.hostKeyID == domain.issuerKey.publicKey.keyID,
             domain.bundle.isByActiveRoot(next)
         else { throw FileError(place.certificate, "another host's was offered", fix: "nothing has changed") }
-        if isNew, rename(place.nextKey, place.key) != 0 { throw FileError(place.key, call: "rename") }
+        if isNew, !Durable.rename(place.nextKey, to: place.key) { throw FileError(place.key, call: "rename") }
         try OwnFiles.replace(place.certificate, with: next.encoded)
     }
 

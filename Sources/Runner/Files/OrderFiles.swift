@@ -6,6 +6,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct OrderFiles {
     private let paths: MeshPaths
@@ -41,7 +42,7 @@ struct OrderFiles {
 
     mutating func remove(_ key: String) {
         unsaved[key] = nil
-        if unlink(paths.orderFile(key, scope)) == 0 { OwnFile.sync(folder: paths.ordersFolder(scope)) }
+        if unlink(paths.orderFile(key, scope)) == 0 { Durable.syncName(paths.orderFile(key, scope)) }
     }
 
     mutating func retry(at now: MonotonicTime) {

@@ -28,7 +28,7 @@ enum OwnFile {
             unlink(draft)
             throw failure
         }
-        if isSynced { sync(folder: String(path[..<(path.lastIndex(of: "/") ?? path.endIndex)])) }
+        if isSynced { Durable.syncName(path) }
     }
 
     /// As `replace`, without waiting for the disk. On a full one it writes over the old content, whose last block may have room.
@@ -40,14 +40,6 @@ enum OwnFile {
         var status = stat()
         return fstat(file, &status) == 0 && content.count <= status.st_blocks * 512
             && FileBytes.write(content, to: file) && ftruncate(file, off_t(content.count)) == 0
-    }
-
-    /// A file's name is on the disk once its folder is.
-    static func sync(folder path: String) {
-        let folder = open(path, O_RDONLY | O_CLOEXEC)
-        guard folder >= 0 else { return }
-        fsync(folder)
-        close(folder)
     }
 
     /// As `replace`, and needs no room where the content is the same, or differs in one byte, as after a stop.

@@ -70,6 +70,7 @@ final class SiteStore {
         try PrivateFolder.make(folder, in: paths)
         let lock = try CopiedFile(folder, O_RDONLY)
         flock(lock.descriptor, LOCK_EX)
+        defer { flock(lock.descriptor, LOCK_UN) }
         for record in offered {
             let file = "\(record.kind.rawValue)-\(SHA256.hash(Array(record.name.utf8)).prefix(12).hex).record"
             guard record.rank > read(file)?.rank ?? 0 else { continue }
@@ -77,7 +78,6 @@ final class SiteStore {
             records[record.id] = record
         }
         if areOwn { try KeyFiles.replace(folder + "/changed", []) }
-        guard fsync(lock.descriptor) == 0 else { throw DiskRoom.failure(folder) }
     }
 
     /// Keeps records that were made here. Each outranks all that this host knows about its name, whatever the clocks say.

@@ -46,10 +46,10 @@ struct BackupKey {
         try PrivateFolder.make(folder, in: paths)
         let lock = try CopiedFile(folder, O_RDONLY)
         flock(lock.descriptor, LOCK_EX)
+        defer { flock(lock.descriptor, LOCK_UN) }
         for name in volumes.map({ "of-" + KeptVolume($0, in: paths).name }) + [id] {
             try KeyFiles.replace("\(folder)/\(name)", Array(text.utf8))
         }
-        guard fsync(lock.descriptor) == 0 else { throw DiskRoom.failure(folder) }
     }
 
     // MARK: Applying

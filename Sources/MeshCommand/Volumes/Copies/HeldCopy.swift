@@ -11,6 +11,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct HeldCopy {
     private let store: SnapshotStore
@@ -97,7 +98,6 @@ struct HeldCopy {
         }
         try sync(wanted.filter(\.isNew).map(\.id), and: [journalFile, store.folder + "/files"])
         try KeyFiles.replace(nextFile, encoded)
-        try DiskRoom.syncOne(store.folder)
         try replay()
     }
 
@@ -148,8 +148,7 @@ struct HeldCopy {
             changed.append(id)
         }
         try sync(changed, and: [])
-        guard rename(nextFile, indexFile) == 0 else { throw DiskRoom.failure(indexFile) }
-        try DiskRoom.syncOne(store.folder)
+        guard Durable.rename(nextFile, to: indexFile) else { throw DiskRoom.failure(indexFile) }
         unlink(journalFile)
         SnapshotStore.sweep(store.folder) { new.nodes[$0]?.isFile == true }
     }

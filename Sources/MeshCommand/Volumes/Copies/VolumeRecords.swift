@@ -4,6 +4,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct VolumeRecords {
     let paths: MeshPaths
@@ -31,8 +32,7 @@ struct VolumeRecords {
         let draft = "\(file(record)).\(getpid())"
         unlink(draft)
         try KeyFiles.create(draft, record.item.encoded())
-        guard rename(draft, file(record)) == 0 else { throw DiskRoom.failure(file(record)) }
-        try DiskRoom.syncOne(paths.volumeRecordsFolder)
+        guard Durable.rename(draft, to: file(record)) else { throw DiskRoom.failure(file(record)) }
     }
 
     /// Changes the record of a volume, which several jobs may do at once.

@@ -65,6 +65,5 @@ struct CopiedCluster {
     func save() throws {
         try DiskRoom.syncOne(folder + "/files")
         try KeyFiles.replace(folder + "/index", index.encoded())
-        try DiskRoom.syncOne(folder)
     }
 }

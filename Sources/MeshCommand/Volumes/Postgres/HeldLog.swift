@@ -54,7 +54,6 @@ struct HeldLog {
             .unsigned(UInt64(state.segmentBytes)),
         ]
         try KeyFiles.replace(stateFile, CBOR.array(parts).encoded())
-        try DiskRoom.syncOne(store.folder)
     }
 
     /// The state, where it leaves no gap behind the snapshot and is no older.

@@ -7,6 +7,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 final class SnapshotStore {
     enum Purpose: String {
@@ -92,16 +93,12 @@ enum DiskRoom {
 
     /// Waits until everything that was written to the disk of this folder is on it.
     static func sync(_ folder: String) throws {
-        let file = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-        defer { if file >= 0 { close(file) } }
-        guard file >= 0, mesh_sync_disk(file) == 0 else { throw failure(folder) }
+        guard Durable.syncDisk(of: folder) else { throw failure(folder) }
     }
 
     /// Waits until one file or folder is on the disk.
     static func syncOne(_ path: String) throws {
-        let file = open(path, O_RDONLY | O_CLOEXEC)
-        defer { if file >= 0 { close(file) } }
-        guard file >= 0, fsync(file) == 0 else { throw failure(path) }
+        guard Durable.sync(path) else { throw failure(path) }
     }
 }
 
