@@ -98,8 +98,8 @@ let package = Package(
             name: "Placement", dependencies: ["Primitives", "SidecarProtocol"],
             swiftSettings: small + optimizedOnce + lean),
 
-        // Files and processes, for all shells.
-        .target(name: "SystemIO", dependencies: ["CLinuxShims"], swiftSettings: house + lean),
+        // Files, clocks and processes, for all shells.
+        .target(name: "SystemIO", dependencies: ["Primitives", "CLinuxShims"], swiftSettings: house + lean),
 
         // The I/O shells.
         .target(
@@ -199,11 +199,13 @@ let package = Package(
             swiftSettings: house),
         .testTarget(
             name: "TransportTests",
-            dependencies: ["Primitives", "SidecarProtocol", "Transport"] + nio, swiftSettings: house),
+            dependencies: ["Primitives", "SidecarProtocol", "SystemIO", "Transport"] + nio,
+            swiftSettings: house),
         .testTarget(
             name: "SidecarTests",
             dependencies: [
-                "Sidecar", "Primitives", "ReplicatedState", "SidecarProtocol", "Simulator", "StateFiles",
+                "Sidecar", "Primitives", "ReplicatedState", "SidecarProtocol", "SystemIO", "Simulator",
+                "StateFiles",
                 "Transport", "CLinuxShims",
                 "mesh-sidecar",
                 .product(name: "NIOEmbedded", package: "swift-nio"),
@@ -231,7 +233,8 @@ let package = Package(
             name: "OverlayProbe", dependencies: ["Primitives", "Simulator"], path: "Tests/OverlayProbe",
             swiftSettings: house),
         .executableTarget(
-            name: "NodeTestClient", dependencies: ["Primitives", "SidecarProtocol", "Transport"] + nio,
+            name: "NodeTestClient",
+            dependencies: ["Primitives", "SidecarProtocol", "SystemIO", "Transport"] + nio,
             path: "Tests/NodeTestClient", swiftSettings: house),
         .testTarget(
             name: "NodeTests",
@@ -253,7 +256,8 @@ let package = Package(
         .target(name: "UserlandStackAttack", path: "Tests/UserlandStackAttack"),
         // Honest handshakes beside a flood, for Tests/Benchmarks/handshake-flood.
         .executableTarget(
-            name: "HandshakeProbe", dependencies: ["Primitives", "SidecarProtocol", "Transport"] + nio,
+            name: "HandshakeProbe",
+            dependencies: ["Primitives", "SidecarProtocol", "SystemIO", "Transport"] + nio,
             path: "Tests/HandshakeProbe", swiftSettings: house),
         // What each process may do, tried from inside.
         .testTarget(
@@ -297,7 +301,7 @@ let package = Package(
             name: "MeshCommandTests",
             dependencies: [
                 "Applications", "MeshCommand", "Primitives", "ReplicatedState", "SeededInput",
-                "SidecarProtocol", "Simulator",
+                "SidecarProtocol", "SystemIO", "Simulator",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
             exclude: ["Snapshots/help.txt", "Compose/compose-config.py"], swiftSettings: house),

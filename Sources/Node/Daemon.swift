@@ -18,6 +18,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 enum Daemon {

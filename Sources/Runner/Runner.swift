@@ -14,6 +14,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 final class Runner {
     struct CheckName: Hashable {
@@ -121,18 +122,18 @@ final class Runner {
         while true {
             if !isClosing {
                 startScheduled()
-                scale(at: Runner.now())
+                scale(at: MonotonicTime.current())
             }
             settle()
-            if handsOverUntil != nil, !isClosing, isHandedOver(at: Runner.now()) {
+            if handsOverUntil != nil, !isClosing, isHandedOver(at: MonotonicTime.current()) {
                 isClosing = true
-                carryOut(keeper.close(at: Runner.now()))
+                carryOut(keeper.close(at: MonotonicTime.current()))
             }
-            killLateEndings(at: Runner.now())
-            tendHistory(at: Runner.now())
-            hostAgent.tend(own, placing, launch, at: Runner.now())
+            killLateEndings(at: MonotonicTime.current())
+            tendHistory(at: MonotonicTime.current())
+            hostAgent.tend(own, placing, launch, at: MonotonicTime.current())
             if isEnding || isClosing && !keeper.kept.values.contains(where: \.phase.isEnding) { return }
-            if isIdle(at: Runner.now()) { return }
+            if isIdle(at: MonotonicTime.current()) { return }
             let patience = timeout()
             // A timer's work maps megabytes of code again, which a long wait doesn't need.
             if isLean, patience < 0 || patience > 5_000 { mesh_release_start_memory() }
@@ -154,7 +155,7 @@ final class Runner {
     }
 
     private func timeout() -> Int32 {
-        let now = Runner.now()
+        let now = MonotonicTime.current()
         let leanAt = isLean ? nil : now + .seconds(5)
         let times = [
             keeper.next, nextEnding, own.next, placing?.next, nextScheduled(at: now), scaling.next, idleUntil,
@@ -165,12 +166,6 @@ final class Runner {
         return left.nanoseconds == 0 ? 0 : Int32(clamping: left.milliseconds + 1)
     }
 
-    static func now() -> MonotonicTime {
-        var time = timespec()
-        clock_gettime(CLOCK_BOOTTIME, &time)
-        return MonotonicTime(nanoseconds: UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec))
-    }
-
     private func take(_ token: UInt64) {
         switch sources[token] {
         case .listener?: accept()
@@ -179,7 +174,7 @@ final class Runner {
             while mesh_read_signal(signals, &signal) == 0 {}
             // Alone it may go: the next one takes over. A host that ends has no next one.
             if handsOverUntil == nil, HostEnd.isNear {
-                beginHandOver(at: Runner.now())
+                beginHandOver(at: MonotonicTime.current())
             } else {
                 isEnding = true
             }
@@ -215,7 +210,7 @@ final class Runner {
             let isWithoutOrder =
                 known.placement.map { $0.scope == .host && own.order(of: name) == nil } ?? true
             if isWithoutOrder, restored.insert(name).inserted {
-                own.restore(known.spec, isStopped: !known.isWanted, at: Runner.now())
+                own.restore(known.spec, isStopped: !known.isWanted, at: MonotonicTime.current())
             }
             if let placement = known.placement, placement.scope == .domain || !restored.contains(name) {
                 recall(known, by: placement)
@@ -239,7 +234,7 @@ final class Runner {
         let pidfd = record.map { mesh_pidfd_open($0.process) } ?? -1
         let process = pidfd >= 0 ? record?.process : nil
         if let process { watch(pidfd, as: .launch(name, process: process, pidfd: pidfd)) }
-        if process != nil { volumeUses.note(known.spec.volumes, at: Runner.wall()) }
+        if process != nil { volumeUses.note(known.spec.volumes, at: WallTime.current()) }
         if process == nil { recordLoss(of: name) }
         let end = process == nil ? files.end(of: name.workload) : nil
         // Another host may run by now what the domain had placed here.
@@ -252,7 +247,7 @@ final class Runner {
             keeper.recall(
                 known.spec, as: known.number, by: placement, isWanted: known.isWanted, process: process,
                 end: end,
-                at: Runner.now()))
+                at: MonotonicTime.current()))
         schedule(known.spec, since: files.time(of: name.workload))
     }
 
@@ -267,7 +262,7 @@ final class Runner {
                 launch.at(name.number).forgetChanges(of: name.workload)
                 if name == Slot(WorkloadName.domainStore) { leaveDomain() }
                 if keeper.instances(of: name.workload).isEmpty {
-                    timetable.take(Schedule(), of: name.workload, at: Runner.wall(), TimeZones.offset)
+                    timetable.take(Schedule(), of: name.workload, at: WallTime.current(), TimeZones.offset)
                 }
             case .check(let name, let process, let question):
                 beginCheck(CheckName(slot: name, question: question), process)
@@ -307,23 +302,23 @@ final class Runner {
                 throw failure
             }
             recordStart(of: entry)
-            keeper.started(name, process: process, at: Runner.now())
-            volumeUses.note(spec.volumes, at: Runner.wall())
+            keeper.started(name, process: process, at: MonotonicTime.current())
+            volumeUses.note(spec.volumes, at: WallTime.current())
             watch(pidfd, as: .launch(name, process: process, pidfd: pidfd))
         } catch {
             log("\(name): \(error)")
             recordEnd(.notStarted(error.description), of: name)
-            carryOut(keeper.ended(name, .notStarted(error.description), at: Runner.now()))
+            carryOut(keeper.ended(name, .notStarted(error.description), at: MonotonicTime.current()))
         }
     }
 
     private func ended(_ name: Slot, _ process: pid_t) {
         for check in checks.keys where check.slot == name { endCheck(check) }
-        endLease(of: name, at: Runner.now())
+        endLease(of: name, at: MonotonicTime.current())
         forgetEndings(of: process)
         endReload(name)
         instances.forget(process)
-        volumeUses.note(keeper.kept[name]?.spec.volumes ?? [], at: Runner.wall())
+        volumeUses.note(keeper.kept[name]?.spec.volumes ?? [], at: WallTime.current())
         keeper.begun[process] = nil
         var status: Int32 = 0
         let isChild = waitpid(process, &status, 0) == process
@@ -331,7 +326,7 @@ final class Runner {
         let end = isChild ? ProcessEnd(waitStatus: status, said: said) : .unseen
         if case .running? = keeper.kept[name]?.phase { log("\(name) ended: \(end.text)") }
         recordEnd(end, of: name, said: said)
-        carryOut(keeper.ended(name, end, at: Runner.now()))
+        carryOut(keeper.ended(name, end, at: MonotonicTime.current()))
         // It isn't started again, by the next runner neither.
         if isChild, let kept = keeper.kept[name], kept.isWanted, kept.phase == .idle(due: nil) {
             files.at(name.number).note(status, of: name.workload)
@@ -369,7 +364,7 @@ final class Runner {
             carryOut(
                 keeper.checked(
                     name.slot, process: process, of: name.question, .notAsked(error.description),
-                    at: Runner.now()))
+                    at: MonotonicTime.current()))
         }
     }
 
@@ -383,7 +378,7 @@ final class Runner {
         endCheck(name)
         let was = keeper.kept[name.slot]?.watches[name.question]?.health
         let orders = keeper.checked(
-            name.slot, process: check.process, of: name.question, answer, at: Runner.now())
+            name.slot, process: check.process, of: name.question, answer, at: MonotonicTime.current())
         if let health = keeper.kept[name.slot]?.watches[name.question]?.health, health.state != was?.state {
             let word = !name.question.isReadiness ? "" : health.state == .healthy ? "found: " : "not found: "
             let program = name.question.program
@@ -434,7 +429,7 @@ final class Runner {
             relay = token
             placing?.enterStore()
         case .told(let key, let value):
-            if relay == token { placing?.hear(key, value, at: Runner.now(), log) }
+            if relay == token { placing?.hear(key, value, at: MonotonicTime.current(), log) }
         default:
             history.client = client.socket
             return client.send(answer(request))

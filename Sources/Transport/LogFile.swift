@@ -3,6 +3,7 @@
 import Glibc
 import Logging
 import Primitives
+import SystemIO
 
 extension Logger {
     /// A logger that writes lines to standard error: `2026-03-01T12:34:56.789Z info  listening on …`.

@@ -24,6 +24,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 /// `@unchecked Sendable`: what several threads see is used with the lock held.
 package final class PeerAcceptor: @unchecked Sendable {

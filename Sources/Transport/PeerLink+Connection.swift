@@ -2,6 +2,7 @@ import Glibc
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension PeerLink {
     /// Dials the target's endpoints in turn, until a handshake succeeds at one of them.

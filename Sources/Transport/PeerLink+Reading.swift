@@ -1,6 +1,7 @@
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension PeerLink: LinkSocketUser {
     func socketRead(_ input: inout ByteBuffer) {

@@ -31,6 +31,7 @@ import Glibc
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 package protocol PeerLinkDelegate: AnyObject {
     /// The peer has proved that it knows this sidecar's static key: its first flight is there. Needn't be implemented.

@@ -3,6 +3,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// Gets a certificate and an announcement as a sidecar does, and then only shakes hands.

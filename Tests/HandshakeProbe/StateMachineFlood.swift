@@ -1,6 +1,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// The listener's state machines alone: slots, first flights, sessions. Everything runs on one thread and in

@@ -2,6 +2,7 @@ import Glibc
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 final class Client {

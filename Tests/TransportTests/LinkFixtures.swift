@@ -1,6 +1,7 @@
 import Glibc
 import NIOCore
 import NIOPosix
+import SystemIO
 import Testing
 
 @testable import Primitives

@@ -10,6 +10,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 enum LimitPlace: Equatable {
     /// In a tree of the controller's own: below this group.

@@ -10,6 +10,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 final class LimitedGroup {
     let limits: ResourceLimits
@@ -24,7 +25,7 @@ final class LimitedGroup {
     static func make(_ configuration: WorkloadConfiguration) -> LimitedGroup? {
         guard configuration.limits.isSet else { return nil }
         let group = LimitedGroup(configuration.limits)
-        let name = "mesh-\(getpid())-\(Clock.nanoseconds() % 1_000_000_007)"
+        let name = "mesh-\(getpid())-\(MonotonicTime.current().nanoseconds % 1_000_000_007)"
         let controllers = Controller.allCases.filter { configuration.limits[$0] > 0 }
         var places = LimitPlaces()
         if let socket = controllers.compactMap({ places.place(of: $0).manager }).first {

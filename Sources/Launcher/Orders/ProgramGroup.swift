@@ -12,6 +12,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct ProgramGroup {
     private struct Member {
@@ -48,7 +49,7 @@ struct ProgramGroup {
         }
     }
 
-    private static func now() -> MonotonicTime { MonotonicTime(nanoseconds: Clock.nanoseconds()) }
+    private static func now() -> MonotonicTime { MonotonicTime.current() }
 
     // MARK: The loop
 
@@ -171,7 +172,7 @@ struct ProgramGroup {
 
     /// For `mesh ps`.
     private func noteStandings() {
-        let wall = Clock.wall()
+        let wall = WallTime.current()
         let standings = programs.standings(at: ProgramGroup.now(), wall: UInt64(max(0, wall.milliseconds)))
         // Where the disk is full, the last ones stay.
         try? SmallFile.replace(standingsFile, ProgramStanding.encoded(standings))

@@ -12,6 +12,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct OutputLog {
     /// The launcher's ends; -1 once nobody writes any more.
@@ -70,7 +71,7 @@ struct OutputLog {
     }
 
     private mutating func keep(_ bytes: UnsafeRawBufferPointer, of stream: OutputLine.Stream) {
-        let time = Clock.wall()
+        let time = WallTime.current()
         let whole = OutputLine.head(time, stream, isWhole: true)
         let part = OutputLine.head(time, stream, isWhole: false)
         var start = 0
@@ -115,7 +116,7 @@ struct OutputLog {
     /// Adds a line of mesh's own after what the program has said.
     mutating func note(_ text: String) {
         drain()
-        let time = Clock.wall()
+        let time = WallTime.current()
         let line = text.split(separator: "\n").joined(separator: " ")
         entries = OutputLine.head(time, .mesh, isWhole: true) + Array("\(line)\n".utf8)
         flush(holding: 0, at: time)

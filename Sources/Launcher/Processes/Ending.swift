@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct Ending {
     /// How long a sidecar may take to close its flows and records, in nanoseconds.
@@ -52,7 +53,7 @@ struct Ending {
     }
 
     private func reapAll() {
-        var deadline = Clock.nanoseconds() &+ Ending.patience
+        var deadline = MonotonicTime.current().nanoseconds &+ Ending.patience
         if supervisor.sidecar.children.has(.state) { deadline &+= Limits.stateClosingSpan.nanoseconds }
         var wasKilled = false
         var status: Int32 = 0
@@ -65,7 +66,7 @@ struct Ending {
                 continue
             }
             if child < 0 { return }
-            let now = Clock.nanoseconds()
+            let now = MonotonicTime.current().nanoseconds
             if now >= deadline {
                 // A process that even SIGKILL doesn't end hangs in the kernel, and is left to it.
                 guard !wasKilled else { return }

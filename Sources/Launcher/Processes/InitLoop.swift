@@ -2,6 +2,8 @@
 
 import CLinuxShims
 import Glibc
+import Primitives
+import SystemIO
 
 struct InitLoop {
     let workload: pid_t
@@ -57,7 +59,7 @@ struct InitLoop {
             } else {
                 noteEnd(signal.number)
                 // The launcher doesn't pass on a terminal's signals.
-                if signal.code <= 0 { direct.note(signal.number, at: Clock.nanoseconds()) }
+                if signal.code <= 0 { direct.note(signal.number, at: MonotonicTime.current().nanoseconds) }
             }
         }
     }
@@ -72,7 +74,7 @@ struct InitLoop {
             switch InitOrder(packet.bytes) {
             case .forward(let signal, let value):
                 noteEnd(signal)
-                if direct.consume(signal, at: Clock.nanoseconds()), isInOurGroup { return }
+                if direct.consume(signal, at: MonotonicTime.current().nanoseconds), isInOurGroup { return }
                 let meant = signal == SIGTERM ? stopSignal : signal
                 if let value {
                     mesh_queue_signal(workload, meant, Int(value))

@@ -4,6 +4,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct InstanceFolder {
     static let launchName = "launch"
@@ -77,12 +78,10 @@ struct InstanceFolder {
     /// Who runs here: `[process id, command's base name, start in milliseconds since 1970, what the launcher
     /// speaks]`.
     private static func launchRecord(_ plan: LaunchPlan) -> [UInt8] {
-        var now = timespec()
-        clock_gettime(CLOCK_REALTIME, &now)
         let name = plan.command[0].description.split(separator: "/").last.map { String($0) } ?? ""
         return CBOR.array([
             .unsigned(UInt64(getpid())), .text(name),
-            .unsigned(UInt64(now.tv_sec) * 1000 + UInt64(now.tv_nsec) / 1_000_000),
+            .unsigned(UInt64(WallTime.current().milliseconds)),
             .unsigned(LaunchSpeech.own),
         ]).encoded()
     }

@@ -32,7 +32,7 @@ struct RefusalNotices {
     }
 
     private mutating func record(_ what: String) {
-        guard let (path, name) = history, allowance.take(at: MonotonicTime(nanoseconds: Clock.nanoseconds()))
+        guard let (path, name) = history, allowance.take(at: MonotonicTime.current())
         else { return }
         let file = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard file >= 0 else { return }
@@ -40,7 +40,8 @@ struct RefusalNotices {
         guard lseek(file, 0, SEEK_END) < Limits.refusedCallsBytesMaximum else { return }
         let text = what.prefix(400).filter { !$0.isNewline }
         _ = FileBytes.write(
-            Array("\(Clock.wall().milliseconds) \(name.namespace) \(name.name) \(text)\n".utf8), to: file)
+            Array("\(WallTime.current().milliseconds) \(name.namespace) \(name.name) \(text)\n".utf8),
+            to: file)
     }
 
     func finish() { for what in kept { StandardStreams.complain(what) } }

@@ -14,6 +14,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 /// How a launch ended.
 enum Outcome {
@@ -89,7 +90,7 @@ final class Supervisor {
         self.sidecar = sidecar
         ports = GatewayPorts(plan)
         refusals = RefusalNotices(plan)
-        readyBy = Clock.nanoseconds() &+ Supervisor.patience
+        readyBy = MonotonicTime.current().nanoseconds &+ Supervisor.patience
         for descriptor in [builderChannel, initChannel] { Descriptors.makeNonBlocking(descriptor) }
     }
 
@@ -122,7 +123,7 @@ final class Supervisor {
             if polled[5].revents != 0 { log?.take(0) }
             if polled[6].revents != 0 { log?.take(1) }
             if polled[7].revents != 0 { admitOrders() }
-            if polled[8].revents != 0 { runner?.runnerEnded(at: Clock.nanoseconds()) }
+            if polled[8].revents != 0 { runner?.runnerEnded(at: MonotonicTime.current().nanoseconds) }
             if polled[9].revents != 0, !ports.takeForwarded(for: sidecar) { endGateway() }
             if polled[10].revents != 0 { docker?.startServer() }
             for entry in polled[11...] where entry.revents != 0 { group?.take(entry.fd) }
@@ -137,12 +138,12 @@ final class Supervisor {
         let dues =
             isRunning ? [sidecar.next, group?.next, tidyAt, runner?.next, lease?.next, leaveBy] : [readyBy]
         guard let due = dues.compactMap({ $0 }).min() else { return -1 }
-        let now = Clock.nanoseconds()
+        let now = MonotonicTime.current().nanoseconds
         return due <= now ? 0 : Int32(min((due - now) / 1_000_000 + 1, 60_000))
     }
 
     private func actOnTime() {
-        let now = Clock.nanoseconds()
+        let now = MonotonicTime.current().nanoseconds
         if !isRunning {
             guard now >= readyBy, outcome == nil else { return }
             fail(
@@ -243,7 +244,7 @@ final class Supervisor {
     private func take(_ message: SidecarMessage?, _ descriptors: [Int32]) {
         switch message {
         case .ready:
-            sidecar.becameReady(at: Clock.nanoseconds())
+            sidecar.becameReady(at: MonotonicTime.current().nanoseconds)
             beginIfPossible()
         case .failed(let why):
             if !isRunning { fail(why, fix: "") }
@@ -264,7 +265,7 @@ final class Supervisor {
         case .openPort(let line): if plan.configuration.isGateway { ports.open(line, for: sidecar) }
         // A predecessor takes no new config, and mustn't serve clients that this one shuts out.
         case .keepPorts(let lines): if ports.keep(lines) { sidecar.endPredecessors() }
-        case .handsOver: if isRunning { sidecar.handsOver(at: Clock.nanoseconds()) }
+        case .handsOver: if isRunning { sidecar.handsOver(at: MonotonicTime.current().nanoseconds) }
         case .clientRefused: ports.tellForward()
         case .unknown, nil: return
         }
@@ -311,7 +312,7 @@ final class Supervisor {
         guard !isRunning, outcome == nil, sidecar.isReady,
             hasNetwork && workload != 0 || plan.configuration.isGateway
         else { return }
-        guard lease?.act(at: Clock.nanoseconds()) != false else {
+        guard lease?.act(at: MonotonicTime.current().nanoseconds) != false else {
             return fail("this host doesn't hold the service's lease", fix: "see mesh ps")
         }
         isRunning = true
@@ -324,8 +325,8 @@ final class Supervisor {
             if !plan.configuration.programs.isEmpty { group = ProgramGroup(plan, channel: initChannel) }
             sidecar.workloadRuns(workload)
         }
-        tidyAt = Clock.nanoseconds() &+ Supervisor.tidyPause
-        runner = RunnerWatch(plan.paths, at: Clock.nanoseconds())
+        tidyAt = MonotonicTime.current().nanoseconds &+ Supervisor.tidyPause
+        runner = RunnerWatch(plan.paths, at: MonotonicTime.current().nanoseconds)
     }
 
     /// Removes what killed launches left, and gives back what only the start needed.
@@ -363,7 +364,7 @@ final class Supervisor {
     /// The runner ends this instance for another one: the callers hear of it before the program does.
     private func leave() {
         guard leaveBy == nil else { return }
-        leaveBy = Clock.nanoseconds() &+ Limits.leavingSpan.nanoseconds
+        leaveBy = MonotonicTime.current().nanoseconds &+ Limits.leavingSpan.nanoseconds
         if !sidecar.leave() { left() }
     }
 
@@ -442,7 +443,7 @@ final class Supervisor {
     }
 
     private func sidecarEnded(_ status: Int32) {
-        sidecar.ended(at: Clock.nanoseconds(), inOrder: status == 0)
+        sidecar.ended(at: MonotonicTime.current().nanoseconds, inOrder: status == 0)
         guard !isRunning else { return }
         fail(
             "mesh-sidecar ended with \(WaitStatus(raw: status).text) before it was ready",

@@ -5,6 +5,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum AlertDelivery {
     struct Failure: Error {
@@ -36,7 +37,7 @@ enum AlertDelivery {
         guard let curl = ProgramSearch.find("curl", folder: "/", searchPath: "") else {
             throw Failure(kind: .noCurl)
         }
-        let request = AlertRequest(message, isTest: isTest, at: KeyFiles.exactNow())
+        let request = AlertRequest(message, isTest: isTest, at: WallTime.current())
         let file = mesh_memory_file("options")
         defer { close(file) }
         guard writeAll(file, Array(request.configuration.utf8)), fcntl(file, F_SETFD, 0) == 0 else {

@@ -2,6 +2,7 @@ import ArgumentParser
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct AlertsNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -73,7 +74,7 @@ struct AlertsTest: Verb {
             throw Complaint(
                 "this host knows no receiver of alerts", fix: "mesh apply a file with alerts: on a manager")
         }
-        let now = KeyFiles.exactNow()
+        let now = WallTime.current()
         let incident = Incident(
             origin: host, number: UInt64(clamping: now.milliseconds), Trouble(.hostLost, on: host, ""),
             since: now)

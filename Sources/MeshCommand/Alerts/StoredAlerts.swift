@@ -111,7 +111,7 @@ struct AppliedAlerts {
         var settings = try StoredAlerts(paths).settings
         if settings.receivers != receivers || settings.time.milliseconds == 0 {
             (settings.receivers, settings.time) = (
-                receivers, max(KeyFiles.exactNow(), settings.time + .milliseconds(1))
+                receivers, max(WallTime.current(), settings.time + .milliseconds(1))
             )
             // The runner takes the last client for the author.
             _ = try runner.list()

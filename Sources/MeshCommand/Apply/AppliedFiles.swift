@@ -8,6 +8,7 @@ import ArgumentParser
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct AppliedFiles {
     private(set) var workloads: [AppliedWorkload] = []

@@ -4,6 +4,7 @@ import Applications
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct AppliedPrograms {
     let path: String

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct ConfigCheck: Verb {
     static let configuration = CommandConfiguration(

@@ -9,6 +9,7 @@
 import CLinuxShims
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct DockerAPI {
     let project: DockerProject

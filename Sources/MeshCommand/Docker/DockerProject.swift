@@ -4,6 +4,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct DockerProject {
     let namespace: String
@@ -63,7 +64,7 @@ struct DockerProject {
 
     /// Of another host. One of an earlier release tells its claims alone.
     private func containers(of status: HostStatus) -> [DockerContainer] {
-        let now = KeyFiles.exactNow()
+        let now = WallTime.current()
         let told = (status.details.instances ?? []).filter { $0.slot.workload.namespace == namespace }
         let slots = Set(told.map(\.slot))
         let claimed = status.claims.filter {

@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct DomainManagers {
     let files: TrustFiles
@@ -64,7 +65,7 @@ struct DomainManagers {
         let silence = Limits.takeoverSilence.shortened(
             toSeconds: getenv(Takeover.variable).map { String(cString: $0) })
         return Takeover(
-            hosts: hosts, revoked: revoked.union(ending), silence: silence, at: KeyFiles.exactNow()
+            hosts: hosts, revoked: revoked.union(ending), silence: silence, at: WallTime.current()
         )
         .waits(for: roster)
     }

@@ -7,6 +7,7 @@ import ArgumentParser
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct HostsRestore: Verb {
     static let configuration = CommandConfiguration(
@@ -126,7 +127,7 @@ struct HostsRestore: Verb {
         let issuer = SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile))
         let former =
             OriginalHost.restoration(in: paths.restoredFile, of: issuer.publicKey)?.time ?? label.made
-        let time = max(KeyFiles.exactNow(), former + .milliseconds(1))
+        let time = max(WallTime.current(), former + .milliseconds(1))
         try KeyFiles.replace(paths.restoredFile, HostRestoration(at: time, signedBy: issuer).encoded)
     }
 

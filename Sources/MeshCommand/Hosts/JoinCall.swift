@@ -4,6 +4,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct JoinCall {
     private enum State: Equatable {
@@ -123,7 +124,7 @@ struct JoinCall {
             let wasEstablished = attempt.session?.isEstablished == true
             let messages = try attempt.session?.receive(Array(buffer[..<count])) ?? []
             if attempt.session?.isEstablished == true, !wasEstablished {
-                let spec = JoinRequest(request: request.signed(by: key), time: KeyFiles.exactNow())
+                let spec = JoinRequest(request: request.signed(by: key), time: WallTime.current())
                 try attempt.session?.send(spec.encoded())
             }
             flush(attempt)

@@ -5,6 +5,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum OriginalHost {
     /// Where it answers; nil where it doesn't.
@@ -47,7 +48,7 @@ enum OriginalHost {
             var patience = timeval(tv_sec: seconds, tv_usec: 0)
             setsockopt(socket, SOL_SOCKET, option, &patience, socklen_t(MemoryLayout<timeval>.size))
         }
-        let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: KeyFiles.exactNow())
+        let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())
         guard SocketName(endpoint).with({ connect(socket, $0, $1) }) == 0,
             var session = try? NodeSession(dialling: credential, makeEphemeral: { ephemeral }, at: now)
         else { return false }

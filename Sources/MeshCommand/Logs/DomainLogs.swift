@@ -9,6 +9,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 final class DomainLogs {
     private(set) var view: DomainView
@@ -73,7 +74,7 @@ final class DomainLogs {
     private func printEarliest(holds: Bool) throws -> Bool {
         let now = monotonicMilliseconds()
         let fresh = Array(
-            WallTime(milliseconds: KeyFiles.exactNow().milliseconds - Int64(DomainLogs.holdMilliseconds))
+            WallTime(milliseconds: WallTime.current().milliseconds - Int64(DomainLogs.holdMilliseconds))
                 .rfc3339.utf8)
         fill()
         while let stream = earliest(), let (line, origin) = stream.lines.first {

@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 /// The first byte of a message to a host that reads logs.
 enum LogFrame: UInt8 {
@@ -80,7 +81,7 @@ final class HostLogs {
     func serve(_ server: QueryServer) throws {
         var (told, pausesAt, hasSent) = (0, 0, false)
         while true {
-            let (isWritten, time) = (isWritten, KeyFiles.exactNow().rfc3339)
+            let (isWritten, time) = (isWritten, WallTime.current().rfc3339)
             for origin in origins.dropFirst(told) {
                 try server.send([LogFrame.origin.rawValue] + origin.json.bytes)
             }

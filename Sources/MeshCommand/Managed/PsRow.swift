@@ -3,6 +3,7 @@
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct PsRow {
     var kept: ManagedWorkload
@@ -20,7 +21,7 @@ struct PsRow {
         let files = Dictionary(((try? view.domain?.placed().works) ?? []).map { ($0.workload, $0.source) }) {
             $1
         }
-        let now = KeyFiles.exactNow()
+        let now = WallTime.current()
         let told = others.flatMap { other in
             instances(of: other.hostStatus, at: now).map { kept in
                 var row = PsRow(kept: kept, host: other.hostStatus.host, isLost: !other.isAlive)

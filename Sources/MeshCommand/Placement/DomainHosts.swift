@@ -4,6 +4,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct DomainHosts {
     struct Host {
@@ -82,7 +83,7 @@ struct DomainHosts {
 
     /// - Parameter fallback: holds in its place should its version fail before it has proved itself.
     func send(_ subject: PlacementOrder.Subject, fallback: PlacementOrder.Subject? = nil) throws(Complaint) {
-        var order = PlacementOrder(domain: key?.bundle.id, issuedAt: KeyFiles.exactNow(), subject: subject)
+        var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
         let last = StoredOrders.order(order.key, scope, in: runner.paths)
         order.subject = subject.continuingLease(of: last?.spec)
         // It follows the last one and that one's fallback, whatever the clocks of the hosts say.

@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct OperatorKey {
     let key: SigningKeyPair
@@ -79,7 +80,7 @@ struct OperatorKey {
     }
 
     func order(_ subject: PlacementOrder.Subject) -> [UInt8] {
-        PlacementOrder(domain: bundle.id, issuedAt: KeyFiles.exactNow(), subject: subject)
+        PlacementOrder(domain: bundle.id, issuedAt: WallTime.current(), subject: subject)
             .signed(by: key, certificate: certificate)
     }
 

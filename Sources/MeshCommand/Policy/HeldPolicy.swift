@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum HeldPolicy {
     /// Nil where the domain has none yet. Its signature is checked, as every reader does.
@@ -98,7 +99,7 @@ struct PolicyDraft {
     func signed() throws(Complaint) -> SignedPolicy {
         var document = document
         let isSame = former.map { document.hasRules(of: $0) } ?? false
-        document.follow(held, rulesSince: isSame ? nil : KeyFiles.exactNow())
+        document.follow(held, rulesSince: isSame ? nil : WallTime.current())
         do throws(PolicyError) {
             return try document.signed(by: key.key, certificate: key.certificate)
         } catch {

@@ -2,6 +2,7 @@ import ArgumentParser
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct PolicyBeacon: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -38,7 +39,7 @@ struct PolicyBeacon: ParsableCommand {
         var sent: UInt64 = 0
         var link = try PolicyLink(paths)
         while true {
-            let beacon = FreshnessBeacon.signed(of: files.bundle.id, at: KeyFiles.exactNow(), by: signer)
+            let beacon = FreshnessBeacon.signed(of: files.bundle.id, at: WallTime.current(), by: signer)
             var isTaken = try link?.send(beacon: beacon) ?? false
             if !isTaken {
                 link = try PolicyLink(paths)

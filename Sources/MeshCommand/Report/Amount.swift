@@ -1,6 +1,8 @@
 // Numbers as people read them.
 
 import Glibc
+import Primitives
+import SystemIO
 
 enum Amount {
     /// `0 B`, `1.4 kB`, `23 MB`: powers of 1,000.
@@ -58,11 +60,7 @@ func monotonicMilliseconds() -> Int {
 
 enum WallClock {
     /// Seconds since 1970.
-    static func now() -> Int {
-        var time = timespec()
-        clock_gettime(CLOCK_REALTIME, &time)
-        return time.tv_sec
-    }
+    static func now() -> Int { Int(WallTime.current().seconds) }
 
     /// Seconds since 1970 of an RFC 3339 time in UTC (`2026-01-31T12:00:00.123Z`); nil for anything else.
     static func seconds(rfc3339 text: String) -> Int? {

@@ -3,6 +3,7 @@ import Primitives
 import ReplicatedState
 import SidecarProtocol
 import StateFiles
+import SystemIO
 
 extension StateContents.Kind: ExpressibleByArgument {}
 
@@ -15,7 +16,7 @@ struct StateBeginning {
 
     /// - Parameter parent: the folder above the replica's.
     func write(_ contents: StateContents, to log: inout StateLogRun, beneath parent: String) throws {
-        let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: KeyFiles.exactNow())
+        let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())
         let seed = UInt64.random(in: .min ... .max)
         let name: [UInt8]
         do { name = try log.folder.replicaName() } catch {

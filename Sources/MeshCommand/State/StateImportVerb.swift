@@ -3,6 +3,7 @@ import Primitives
 import ReplicatedState
 import SidecarProtocol
 import StateFiles
+import SystemIO
 
 struct StateImportVerb: Verb {
     static let configuration = CommandConfiguration(
@@ -81,7 +82,7 @@ struct StateImportVerb: Verb {
         _ contents: StateContents, _ folder: StateFolder
     ) throws(Complaint) -> StateContents {
         let seed = UInt64.random(in: .min ... .max)
-        let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: KeyFiles.exactNow())
+        let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())
         do { return try contents.anew(as: folder.replicaName(), at: now, seed: seed) } catch {
             throw Complaint("\(file) can't be written again: \(error)", fix: "update mesh, or check the disk")
         }

@@ -2,7 +2,9 @@
 
 import Glibc
 import Placement
+import Primitives
 import SidecarProtocol
+import SystemIO
 
 final class DomainUpgrade {
     /// A host may be silent for so long while its node and its runner start anew.
@@ -115,7 +117,7 @@ final class DomainUpgrade {
     private func upgrade(_ host: String, files: [ReleaseFile], takesLeaders: Bool) throws -> Int {
         var request = request
         (request.id, request.files, request.takesLeaders) = (
-            "\(KeyFiles.exactNow())-\(getpid())", files, takesLeaders
+            "\(WallTime.current())-\(getpid())", files, takesLeaders
         )
         return try Complaint.at(host) {
             if !files.isEmpty { try ask(host, request.asking(.receive)) { _ in } }

@@ -4,6 +4,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct Installation {
     let paths: MeshPaths
@@ -57,9 +58,8 @@ struct Installation {
         guard stat(file.path(in: folder), &status) == 0, let age = Installation.age(of: process) else {
             return false
         }
-        var now = timespec()
-        clock_gettime(CLOCK_REALTIME, &now)
-        return outdatedFiles.contains(file) || now.milliseconds - age < status.st_ctim.milliseconds
+        let now = Int(WallTime.current().milliseconds)
+        return outdatedFiles.contains(file) || now - age < status.st_ctim.milliseconds
     }
 
     /// In milliseconds.
@@ -70,9 +70,8 @@ struct Installation {
         guard fields.count > 19, let ticks = Int(String(decoding: fields[19], as: UTF8.self)) else {
             return nil
         }
-        var now = timespec()
-        clock_gettime(CLOCK_BOOTTIME, &now)
-        return now.milliseconds - ticks * 1_000 / sysconf(Int32(_SC_CLK_TCK))
+        let now = Int(MonotonicTime.current().nanoseconds / 1_000_000)
+        return now - ticks * 1_000 / sysconf(Int32(_SC_CLK_TCK))
     }
 
     /// The node or the runner; nil where none of this installation runs that this user may restart.

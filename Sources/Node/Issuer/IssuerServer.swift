@@ -5,6 +5,7 @@ import Glibc
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 final class IssuerServer: ServerConnectionDelegate {

@@ -4,6 +4,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 struct HostRegistrar {

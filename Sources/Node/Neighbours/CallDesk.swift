@@ -14,6 +14,7 @@ import Glibc
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// On one event loop.

@@ -4,6 +4,7 @@ import Glibc
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// Called on the event loop.

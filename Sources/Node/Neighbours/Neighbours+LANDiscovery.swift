@@ -4,6 +4,7 @@ import Logging
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 extension Neighbours {

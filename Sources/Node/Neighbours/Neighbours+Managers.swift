@@ -7,6 +7,7 @@
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 extension Neighbours {

@@ -20,6 +20,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// Called on the event loop.

@@ -19,6 +19,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// `@unchecked Sendable`: what several threads see is used with the lock held.

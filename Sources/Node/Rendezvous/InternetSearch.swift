@@ -15,6 +15,7 @@ import NIOPosix
 import Primitives
 import Rendezvous
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// On one event loop.

@@ -52,7 +52,7 @@ struct HostTroubles {
 
     /// A failure's own words are left out: they may hold the password of a repository.
     private func backups(_ host: String, _ placings: [Placing]) -> [Trouble] {
-        var (found, facts, now) = ([Trouble](), HostPlacer.Facts?.none, Runner.wall())
+        var (found, facts, now) = ([Trouble](), HostPlacer.Facts?.none, WallTime.current())
         for placing in placings {
             for work in placing.works.values where placing.scope == .host || work.home == host {
                 guard let settings = work.place.data.backup, let order = placing.order(of: work.workload)
@@ -76,7 +76,7 @@ struct HostTroubles {
     }
 
     private func certificates(_ host: String, _ placings: [Placing]) -> [Trouble] {
-        var (found, now) = ([Trouble](), Runner.wall())
+        var (found, now) = ([Trouble](), WallTime.current())
         guard let issuer = Placing.issuerCertificate(paths) else { return [] }
         // A node that has just been started renews its own first.
         if CertificateLife(of: issuer).isAlarming(at: now),

@@ -5,6 +5,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Runner {
     func tendAlerts(at now: MonotonicTime) {
@@ -31,7 +32,7 @@ extension Runner {
         if isManager, alerting.isOn || !before.incidents.isEmpty, placing == nil || alerting.view.isSettled {
             var reviewed = view
             if !alerting.isOn { (reviewed.troubles, reviewed.unknown) = ([], []) }
-            alerting.status.ledger.review(reviewed, for: alerting.settings.receivers, at: Runner.wall())
+            alerting.status.ledger.review(reviewed, for: alerting.settings.receivers, at: WallTime.current())
             for receiver in alerting.settings.receivers { deliver(to: receiver, view, at: now) }
         }
         if alerting.status.ledger != before { alerting.isUnshared = true }
@@ -47,7 +48,7 @@ extension Runner {
 
     func shareAlerts(_ placing: Placing) {
         guard alerting.isUnshared, let key = history.managers.own else { return }
-        let revision = max(alerting.status.revision + 1, UInt64(clamping: Runner.wall().milliseconds))
+        let revision = max(alerting.status.revision + 1, UInt64(clamping: WallTime.current().milliseconds))
         (alerting.isUnshared, alerting.status.revision) = (false, revision)
         let record = ManagerRecord.signed(
             by: key, on: placing.host, revision: revision, alerting.settings, alerting.status.ledger,
@@ -104,7 +105,7 @@ extension Runner {
                     HistoryEntry(
                         .alert, trouble.workload == nil ? "" : trouble.name,
                         "sent by \(message.receiver.label): \(message.title)",
-                        details: ["alert": message.incident.id], at: Runner.wall()))
+                        details: ["alert": message.incident.id], at: WallTime.current()))
             }
             alerting.channels[id] = channel
         }

@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 /// A connection to the workload's init, which knows the program that ran when this began, and no later one.
 final class ProgramEnding {
@@ -46,7 +47,8 @@ extension Runner {
         // It is being ended already.
         guard !endings.contains(where: { $0.ending.process == process && $0.ending.program == program }),
             let path = instances.orders(of: process), let spec = keeper.kept[slot]?.spec,
-            let ending = ProgramEnding(program, process, at: path, killAt: Runner.now() + spec.patience)
+            let ending = ProgramEnding(
+                program, process, at: path, killAt: MonotonicTime.current() + spec.patience)
         else { return }
         log("\(slot) (\(program)) is stopped for a restart")
         watch(ending.connection, as: .ending(ending))

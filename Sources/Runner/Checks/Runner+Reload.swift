@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Runner {
     struct Reload {
@@ -47,7 +48,7 @@ extension Runner {
         log(
             "\(slot) is restarted, since its sidecar refuses the change: \(String(decoding: answer, as: UTF8.self))"
         )
-        carryOut(keeper.restart(slot, at: Runner.now()))
+        carryOut(keeper.restart(slot, at: MonotonicTime.current()))
     }
 
     func endReload(_ slot: Slot) {

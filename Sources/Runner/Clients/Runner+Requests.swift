@@ -4,6 +4,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Runner {
     func answer(_ request: RunnerRequest) -> RunnerAnswer {
@@ -21,7 +22,7 @@ extension Runner {
                 guard keeper.kept[slot]?.isWanted == true else {
                     throw RunnerFailure("\(slot) doesn't run on this host", fix: "see mesh ps")
                 }
-                carryOut(keeper.restart(slot, at: Runner.now()))
+                carryOut(keeper.restart(slot, at: MonotonicTime.current()))
             case .takePart: if placing == nil { try takePart() }
             case .own(let request): return try answer(request, own)
             // The host takes no part in a domain.
@@ -37,7 +38,7 @@ extension Runner {
     }
 
     private func answer(_ request: RunnerRequest, _ placing: Placing) throws(RunnerFailure) -> RunnerAnswer {
-        let now = Runner.now()
+        let now = MonotonicTime.current()
         switch request {
         case .place(let bytes): try accept(bytes, placing)
         case .placeFormer(let bytes): try placing.acceptFormer(bytes, at: now)
@@ -67,7 +68,8 @@ extension Runner {
     }
 
     private func order(_ subject: PlacementOrder.Subject) throws(RunnerFailure) {
-        try accept(PlacementOrder(domain: nil, issuedAt: Runner.wall(), subject: subject).unsigned(), own)
+        try accept(
+            PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: subject).unsigned(), own)
     }
 
     private func accept(_ bytes: [UInt8], _ placing: Placing) throws(RunnerFailure) {
@@ -85,7 +87,7 @@ extension Runner {
         where entry.isWanted && entry.phase.process == nil && entry.placement.scope == .host
             && entry.placement.version == own.works[spec.workload]?.version
         {
-            carryOut(keeper.restart(entry.slot, at: Runner.now()))
+            carryOut(keeper.restart(entry.slot, at: MonotonicTime.current()))
         }
     }
 
@@ -106,7 +108,7 @@ extension Runner {
             var placement = entry.placement
             placement.scope = .domain
             try? files.at(entry.slot.number).save(entry.spec, isWanted: entry.isWanted, by: placement)
-            carryOut(keeper.update(entry.slot, to: entry.spec, by: placement, at: Runner.now()))
+            carryOut(keeper.update(entry.slot, to: entry.spec, by: placement, at: MonotonicTime.current()))
         }
         own.release(spec.workload)
     }
@@ -139,7 +141,7 @@ extension Runner {
         placing = nil
         gateway = GatewayWatch()
         for entry in keeper.kept.values where entry.placement.scope == .domain && entry.phase.process == nil {
-            end(entry, isStop: false, at: Runner.now())
+            end(entry, isStop: false, at: MonotonicTime.current())
         }
     }
 }

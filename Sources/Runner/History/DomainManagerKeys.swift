@@ -3,6 +3,7 @@
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct DomainManagerKeys {
     private(set) var own: ManagerKey?
@@ -34,7 +35,7 @@ struct DomainManagerKeys {
     }
 
     private func verified(_ bytes: [UInt8], of host: String) -> ManagerRecord? {
-        trust.flatMap { ManagerRecord(canonical: bytes, $0, at: Runner.wall()) }.flatMap {
+        trust.flatMap { ManagerRecord(canonical: bytes, $0, at: WallTime.current()) }.flatMap {
             $0.host == host ? $0 : nil
         }
     }
@@ -44,7 +45,7 @@ struct DomainManagerKeys {
     /// - Returns: whether something has changed.
     mutating func review(_ placing: Placing) -> Bool {
         guard let current = try? placing.trust.current() else { return false }
-        let (before, certificate, now) = (records, own?.certificate, Runner.wall())
+        let (before, certificate, now) = (records, own?.certificate, WallTime.current())
         let isNew = current != trust || records.values.contains { $0.certificate.notAfter <= now }
         trust = current
         if isNew {

@@ -12,11 +12,12 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct HistoryFiles {
     private let paths: MeshPaths
     private(set) var journal: Journal
-    private let writer = UInt64(clamping: Runner.wall().milliseconds)
+    private let writer = UInt64(clamping: WallTime.current().milliseconds)
     private var unsaved: Set<Int> = []
     private var savesAt = MonotonicTime(nanoseconds: 0)
     /// Pages that the store may lack.

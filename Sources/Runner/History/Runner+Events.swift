@@ -4,11 +4,12 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Runner {
     func record(
         _ kind: HistoryEntry.Kind, _ slot: Slot, _ text: String, output: String = "",
-        details: [String: String] = [:], at time: WallTime = Runner.wall(), count: UInt64 = 1
+        details: [String: String] = [:], at time: WallTime = WallTime.current(), count: UInt64 = 1
     ) {
         var entry = HistoryEntry(kind, "\(slot.workload)", text, output: output, details: details, at: time)
         // Predecessors and further scheduled runs have numbers that mean nothing to people.
@@ -18,7 +19,7 @@ extension Runner {
     }
 
     func record(_ kind: HistoryEntry.Kind, _ text: String, details: [String: String] = [:]) {
-        history.files.add(HistoryEntry(kind, "", text, details: details, at: Runner.wall()))
+        history.files.add(HistoryEntry(kind, "", text, details: details, at: WallTime.current()))
     }
 
     /// Before the keeper hears of it.
@@ -58,7 +59,7 @@ extension Runner {
         }
         record(.end, slot, text, output: output, details: details)
         guard !slot.workload.isMeshOwn else { return }
-        troubles.services.ended(entry, end, text, at: Runner.now())
+        troubles.services.ended(entry, end, text, at: MonotonicTime.current())
     }
 
     /// An instance that the former runner had started is gone.
@@ -116,9 +117,9 @@ extension Runner {
         let former = (placing.orders[key] ?? (placing.scope == .domain ? own.orders[key] : nil))?.order
         let author = OrderAuthor(at: history.client)
         do {
-            let order = try placing.accept(bytes, at: Runner.now())
+            let order = try placing.accept(bytes, at: MonotonicTime.current())
             if let entry = HistoryEntry(
-                order, after: former, by: author.user, with: author.command, at: Runner.wall()),
+                order, after: former, by: author.user, with: author.command, at: WallTime.current()),
                 !entry.name.hasPrefix("mesh/")
             {
                 history.files.add(entry)

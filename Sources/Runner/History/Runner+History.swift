@@ -5,6 +5,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct HistoryState {
     var files: HistoryFiles
@@ -36,7 +37,7 @@ struct HistoryState {
         }
         guard hasBooted || files.journal.pages.isEmpty else { return }
         let text = hasBooted ? "the host has started again" : "the history of this host begins"
-        files.add(HistoryEntry(.host, "", text, at: Runner.wall()))
+        files.add(HistoryEntry(.host, "", text, at: WallTime.current()))
     }
 }
 
@@ -101,7 +102,8 @@ extension Runner {
             let name = trouble.workload == nil ? "" : trouble.name
             history.files.add(
                 HistoryEntry(
-                    .trouble, name, text, details: ["trouble": trouble.kind.rawValue], at: Runner.wall()))
+                    .trouble, name, text, details: ["trouble": trouble.kind.rawValue], at: WallTime.current())
+            )
         }
         recordPrograms(at: now)
         recordRefusals()

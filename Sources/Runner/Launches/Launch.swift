@@ -79,7 +79,7 @@ struct Launch {
     /// mesh-launch can speak for.
     func forgetChanges(of name: WorkloadName) {
         let folder = "\(files.paths.keptChangesFolder(name))/\(instanceNumber(of: name))"
-        let over = "\(files.paths.imageChangesFolder)/over-\(getpid())-\(Runner.now().nanoseconds)"
+        let over = "\(files.paths.imageChangesFolder)/over-\(getpid())-\(MonotonicTime.current().nanoseconds)"
         // Aside at once: the next one of the name begins without them.
         guard rename(folder, over) == 0 else { return }
         // Nobody's child, since nobody waits for it.

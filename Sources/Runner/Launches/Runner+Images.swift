@@ -5,6 +5,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Runner {
     struct ImageFetch {
@@ -64,7 +65,7 @@ extension Runner {
         guard var fetch = fetches[name], let process = fetch.process else { return }
         waitpid(process, nil, 0)
         (fetch.process, fetch.failures) = (nil, fetch.failures + 1)
-        fetch.due = Runner.now() + WorkloadSpec.Restart.pause(after: UInt64(fetch.failures) + 3)
+        fetch.due = MonotonicTime.current() + WorkloadSpec.Restart.pause(after: UInt64(fetch.failures) + 3)
         fetches[name] = fetch
     }
 

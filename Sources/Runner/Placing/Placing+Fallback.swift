@@ -7,6 +7,7 @@
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Placing {
     /// Call it when the order or the former order about a workload has changed.
@@ -27,7 +28,7 @@ extension Placing {
         for (name, fallback) in fallbacks {
             guard let failed = orders[fallback.key], let bytes = formerOrders[fallback.key],
                 !placer.hasProved(name),
-                Runner.wall() < fallback.issuedAt + Limits.trialSpan
+                WallTime.current() < fallback.issuedAt + Limits.trialSpan
             else {
                 fallbacks[name] = nil
                 continue

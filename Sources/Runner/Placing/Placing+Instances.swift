@@ -3,12 +3,13 @@
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Runner {
     func showInstances(_ placing: Placing, at now: MonotonicTime) {
         let shown = placing.facts.details.instances
         let former = Dictionary((shown ?? []).map { ($0.slot, $0) }) { $1 }
-        let wall = Runner.wall()
+        let wall = WallTime.current()
         let entries = keeper.kept.values.filter {
             !$0.isForgotten && !IdentityPattern.meshOwn.matches($0.slot.workload)
         }

@@ -3,6 +3,7 @@
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Placing {
     func order(of name: WorkloadName) -> PlacementOrder? { orders[PlacementOrder.key(of: name)]?.order }
@@ -113,7 +114,7 @@ extension Placing {
     /// The order for an instance that was found without one: an earlier release kept it, or the orders' folder is lost.
     func restore(_ spec: WorkloadSpec, isStopped: Bool, at now: MonotonicTime) {
         let order = PlacementOrder(
-            domain: nil, issuedAt: Runner.wall(), subject: .run(spec, isStopped: isStopped, turn: 0))
+            domain: nil, issuedAt: WallTime.current(), subject: .run(spec, isStopped: isStopped, turn: 0))
         files.saveSoon(order.unsigned(), as: order.key, at: now)
         take(order, order.unsigned())
     }
@@ -197,7 +198,7 @@ extension Placing {
             placer.take(placed, isNew: isNew)
             facts.obstacles[spec.workload] = scope == .domain ? obstacle(to: spec) : nil
             // Its volumes may have just been moved here.
-            if !spec.volumes.isEmpty { store?.looksAt = Runner.now() }
+            if !spec.volumes.isEmpty { store?.looksAt = MonotonicTime.current() }
             changed.insert(spec.workload)
             if !IdentityPattern.meshOwn.matches(spec.workload), let door = self.order(of: spec.workload.door)
             {

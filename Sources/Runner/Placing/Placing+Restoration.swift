@@ -2,6 +2,7 @@
 
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension HostRestoration {
     /// Nil also where the file is of an issuer that this host had before it joined anew.
@@ -41,7 +42,7 @@ extension Runner {
             log("\(error)")
         }
         leaveDomain()
-        let now = Runner.now()
+        let now = MonotonicTime.current()
         for entry in keeper.kept.values where entry.placement.scope == .domain {
             end(entry, isStop: false, at: now)
         }
@@ -49,7 +50,7 @@ extension Runner {
             guard case .run(let spec, _, let turn) = order.subject else { continue }
             let isOfMesh = IdentityPattern.meshOwn.matches(spec.workload)
             let next = PlacementOrder(
-                domain: nil, issuedAt: Runner.wall(),
+                domain: nil, issuedAt: WallTime.current(),
                 subject: isOfMesh ? .remove(spec.workload) : .run(spec, isStopped: true, turn: turn))
             _ = try? own.accept(next.unsigned(), at: now)
         }

@@ -4,6 +4,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct SealWatch {
     var sealing = OrderSealing(seed: Sealer.random())
@@ -109,9 +110,9 @@ extension Placing {
             seals.keys[file.certificate] = ReaderKey(SigningKeyPair(seed: seed), certificate)
             guard certificate.kind == .issuer, certificate.contents.names != names else { continue }
             (names, isOutdated) = (certificate.contents.names, true)
-            store?.looksAt = Runner.now()
+            store?.looksAt = MonotonicTime.current()
         }
-        seals.sealing.use(files.compactMap { seals.keys[$0.certificate] }, trust, at: Runner.wall())
+        seals.sealing.use(files.compactMap { seals.keys[$0.certificate] }, trust, at: WallTime.current())
     }
 
     private func readEarlierHosts(at now: MonotonicTime) {

@@ -12,6 +12,7 @@
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct SharedStore {
     fileprivate static let statusPrefix = "sheet:"
@@ -89,7 +90,7 @@ extension Placing {
             announceRestoration()
             seals.looksAt = now
         } else if key.hasPrefix(OrderReaders.keyPrefix) {
-            seals.sealing.hear(record: value, under: key, at: Runner.wall())
+            seals.sealing.hear(record: value, under: key, at: WallTime.current())
             seals.looksAt = now
         } else if key == HostRestoration.key(of: host) {
             hear(restoration: value)

@@ -83,7 +83,7 @@ final class Placing {
         _ log: (String) -> Void
     ) {
         (self.scope, self.host, self.names, self.paths) = (scope, host, names, paths)
-        let begun = UInt64(max(0, Runner.wall().milliseconds))
+        let begun = UInt64(max(0, WallTime.current().milliseconds))
         placer = HostPlacer(host: host, begun: begun)
         files = OrderFiles(paths, scope)
         trust = TrustOnDisk(paths)

@@ -6,6 +6,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct GatewayWatch {
     /// Whether orders have changed since the gateway's was written.
@@ -46,7 +47,7 @@ extension Runner {
         guard wanted != current else { return }
         // Neither needs room on the disk.
         if let wanted { return own.restore(GatewayPlan.spec(of: wanted), isStopped: false, at: now) }
-        let removal = PlacementOrder(domain: nil, issuedAt: Runner.wall(), subject: .remove(.gateway))
+        let removal = PlacementOrder(domain: nil, issuedAt: WallTime.current(), subject: .remove(.gateway))
         _ = try? own.accept(removal.unsigned(), at: now)
     }
 

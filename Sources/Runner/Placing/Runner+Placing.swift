@@ -4,6 +4,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Runner {
     /// Has the placers decide, and the keeper follow, until nothing more is to be done now.
@@ -11,7 +12,7 @@ extension Runner {
         if let replacement = placing?.replacement { standDown(for: replacement) }
         // An order that can't be followed comes again and again.
         for _ in 0..<4 {
-            let now = Runner.now()
+            let now = MonotonicTime.current()
             for entry in keeper.kept.values {
                 if case .running(let process, _) = entry.phase { noteBegin(process) }
             }
@@ -27,7 +28,7 @@ extension Runner {
                 tellStore(placing, at: now)
             }
             keeper.held = own.placer.held.union(placing?.placer.held ?? []).union(slotsWithoutLease(at: now))
-            let orders = keeper.orders(at: Runner.now())
+            let orders = keeper.orders(at: MonotonicTime.current())
             carryOut(orders)
             guard hasActed || !orders.isEmpty || own.isOutdated else { return }
         }
@@ -77,7 +78,7 @@ extension Runner {
             Preparing.hasBegun(below: process) || instances.isOpenGateway(process),
             instances.orders(of: process) != nil
         else { return }
-        keeper.begun[process] = Runner.now()
+        keeper.begun[process] = MonotonicTime.current()
     }
 
     // MARK: Starts

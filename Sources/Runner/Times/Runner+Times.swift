@@ -4,17 +4,12 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Runner {
-    static func wall() -> WallTime {
-        var time = timespec()
-        clock_gettime(CLOCK_REALTIME, &time)
-        return WallTime(milliseconds: Int64(time.tv_sec) * 1_000 + Int64(time.tv_nsec) / 1_000_000)
-    }
-
     /// Follows a spec's schedule from now on, or from where an earlier runner was.
     func schedule(_ spec: WorkloadSpec, since last: WallTime? = nil) {
-        let (schedule, now) = (spec.zoned(spec.schedule), Runner.wall())
+        let (schedule, now) = (spec.zoned(spec.schedule), WallTime.current())
         let isNew = timetable.take(schedule, of: spec.workload, last: last, at: now, TimeZones.offset)
         // From here on times are made up for, whatever becomes of this runner.
         guard isNew, last == nil else { return }
@@ -25,10 +20,10 @@ extension Runner {
 
     /// Starts those whose time has come.
     func startScheduled() {
-        let now = Runner.wall()
+        let now = WallTime.current()
         for name in timetable.due(at: now, TimeZones.offset) {
             for entry in keeper.instances(of: name) { files.at(entry.slot.number).note(now, of: name) }
-            let (orders, isLeftOut) = keeper.timeCame(for: name, at: Runner.now())
+            let (orders, isLeftOut) = keeper.timeCame(for: name, at: MonotonicTime.current())
             if isLeftOut { log("\(name) still runs, and this time is left out") }
             carryOut(orders)
         }
@@ -38,12 +33,12 @@ extension Runner {
     func nextScheduled(at now: MonotonicTime) -> MonotonicTime? {
         let heard = [own, placing].compactMap { $0 }.filter { $0.isHeard(at: now) && handsOverUntil == nil }
         return ([timetable] + heard.map(\.updates.timetable)).compactMap(\.next).min()
-            .map { now + min(Runner.wall().span(until: $0), .seconds(60)) }
+            .map { now + min(WallTime.current().span(until: $0), .seconds(60)) }
     }
 
     func reports() -> [ManagedWorkload] {
         keeper.kept.values.sorted { $0.slot < $1.slot }.map { entry in
-            var report = entry.report(at: Runner.now())
+            var report = entry.report(at: MonotonicTime.current())
             if report.state != .stopped { report.nextRun = timetable.next(of: report.workload) }
             report.scale = scale(of: report)
             return report

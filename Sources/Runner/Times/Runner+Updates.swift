@@ -6,6 +6,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct ImageUpdates {
     var timetable = Timetable()
@@ -24,15 +25,15 @@ extension Placing {
         let last =
             schedule.isSet
             ? order.map { max($0.issuedAt, OwnFile.time(in: updateTimeFile) ?? $0.issuedAt) } : nil
-        updates.timetable.take(schedule, of: name, last: last, at: Runner.wall(), TimeZones.offset)
+        updates.timetable.take(schedule, of: name, last: last, at: WallTime.current(), TimeZones.offset)
     }
 }
 
 extension Runner {
     func startUpdates(_ placing: Placing, at now: MonotonicTime) {
         guard placing.isHeard(at: now) else { return }
-        let names = placing.updates.timetable.due(at: Runner.wall(), TimeZones.offset)
-        if !names.isEmpty { OwnFile.note(Runner.wall(), in: placing.updateTimeFile) }
+        let names = placing.updates.timetable.due(at: WallTime.current(), TimeZones.offset)
+        if !names.isEmpty { OwnFile.note(WallTime.current(), in: placing.updateTimeFile) }
         for name in names {
             let origin = placing.order(of: name)?.origin?.host
             if placing.scope == .host || placing.placer.updater(of: name, preferring: origin) == placing.host

@@ -2,6 +2,7 @@
 
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 extension Driver {

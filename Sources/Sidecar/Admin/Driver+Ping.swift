@@ -3,6 +3,7 @@
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 extension Driver {

@@ -5,6 +5,7 @@ import NIOCore
 import Primitives
 import ReplicatedState
 import SidecarProtocol
+import SystemIO
 import Transport
 
 extension Driver {

@@ -17,6 +17,7 @@ import Logging
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 final class DiscoveryRelay {

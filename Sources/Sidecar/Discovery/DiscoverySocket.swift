@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 final class DiscoverySocket: SocketUser {

@@ -3,6 +3,7 @@
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// Runs the core of a canary as `Driver` runs the workload's: its inputs, its links, and its flows up to

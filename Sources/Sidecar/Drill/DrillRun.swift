@@ -11,6 +11,7 @@
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 final class DrillRun {

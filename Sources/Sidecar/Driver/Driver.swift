@@ -22,6 +22,7 @@ import Primitives
 import ReplicatedState
 import SidecarProtocol
 import StateFiles
+import SystemIO
 import Transport
 
 final class Driver {

@@ -5,6 +5,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// Datagrams of one peer's port to a port of the workload, on a socket bound to the peer's address.

@@ -5,6 +5,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// Datagrams to one endpoint of a peer, from any port of the workload. Bound to the endpoint, so that

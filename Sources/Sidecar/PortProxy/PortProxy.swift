@@ -22,6 +22,7 @@ import Logging
 import Primitives
 import SidecarProtocol
 import Synchronization
+import SystemIO
 import Transport
 
 /// `@unchecked Sendable`: what is shared is under `lock` or atomic; everything else belongs to the thread.

@@ -13,6 +13,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// Takes records on the event loop and writes them on a thread of its own.

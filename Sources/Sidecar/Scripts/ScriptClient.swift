@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import ReplicatedState
+import SystemIO
 import Transport
 
 /// The process that runs scripts as the keyspace's engine, on the state's thread.

@@ -13,6 +13,7 @@ import Logging
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 final class ChannelHub: TurnUser {

@@ -5,6 +5,7 @@ import Primitives
 import ReplicatedState
 import SidecarProtocol
 import StateFiles
+import SystemIO
 import Transport
 
 /// A replica's shell, whatever the kind of the replica.

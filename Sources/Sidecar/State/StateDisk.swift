@@ -2,6 +2,7 @@ import Glibc
 import Primitives
 import ReplicatedState
 import StateFiles
+import SystemIO
 import Transport
 
 /// The thread that works a state's folder: jobs go in from the state's thread, outcomes come back in order.

@@ -20,6 +20,7 @@ import Glibc
 import Primitives
 import ReplicatedState
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// Who serves the connections. All calls come on the loop's thread.

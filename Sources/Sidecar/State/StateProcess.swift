@@ -15,6 +15,7 @@ import Glibc
 import Primitives
 import SidecarProtocol
 import StateFiles
+import SystemIO
 import Transport
 
 enum StateProcess {

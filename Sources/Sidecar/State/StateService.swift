@@ -17,6 +17,7 @@ import NIOCore
 import Primitives
 import SidecarProtocol
 import StateFiles
+import SystemIO
 import Transport
 
 /// All calls come on the event loop.

@@ -3,6 +3,7 @@
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// Posts spans from the event loop, one request at a time, beside the traffic: it never waits for the

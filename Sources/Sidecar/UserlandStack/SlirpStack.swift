@@ -3,6 +3,7 @@ import CSlirp
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// What libslirp calls back for. Every call comes from within one of `SlirpStack`'s own.

@@ -15,6 +15,7 @@ import Glibc
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 package final class StackClient {

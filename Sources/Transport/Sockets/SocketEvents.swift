@@ -5,6 +5,7 @@ import CLinuxShims
 import Glibc
 import NIOCore
 import Primitives
+import SystemIO
 
 /// Whose socket it is.
 package protocol SocketUser: AnyObject {

@@ -2,6 +2,7 @@ import Foundation
 import Glibc
 import Placement
 import Primitives
+import SystemIO
 import Testing
 
 @testable import MeshCommand
@@ -55,7 +56,7 @@ private final class Cluster {
     /// - Parameter meanwhile: runs between the snapshot and its arrival.
     func snapshot(meanwhile: () throws -> Void = {}) throws {
         var record = VolumeRecord(volumes: ["shop/data"], epoch: 1)
-        (record.source, record.time) = ("a", UInt64(KeyFiles.exactNow().milliseconds))
+        (record.source, record.time) = ("a", UInt64(WallTime.current().milliseconds))
         try scene.send()
         usleep(2_000)
         try meanwhile()

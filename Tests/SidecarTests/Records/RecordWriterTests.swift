@@ -4,6 +4,7 @@ import Primitives
 import SidecarProtocol
 import Simulator
 import Synchronization
+import SystemIO
 import Testing
 import Transport
 

@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum OwnAuthority {
     /// One certificate has so many names, since each takes a run of openssl.
@@ -17,7 +18,7 @@ enum OwnAuthority {
         let scratch = try ScratchFolder(paths)
         var record = SiteRecord(.authority)
         let age =
-            1 << generationShift - UInt64(clamping: KeyFiles.exactNow().milliseconds) * 1_000
+            1 << generationShift - UInt64(clamping: WallTime.current().milliseconds) * 1_000
             - .random(in: 1..<1_000)
         record.rank = (former.map { $0.rank >> generationShift + 1 } ?? 0) << generationShift + age
         record.key = try SiteTool.newKey()

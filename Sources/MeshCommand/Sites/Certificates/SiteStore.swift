@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 final class SiteStore {
     let paths: MeshPaths
@@ -83,7 +84,7 @@ final class SiteStore {
     /// Keeps records that were made here. Each outranks all that this host knows about its name, whatever the clocks say.
     func add(_ made: [SiteRecord]) throws {
         reload()
-        let now = KeyFiles.exactNow().milliseconds
+        let now = WallTime.current().milliseconds
         let stamped = made.map { record in
             var record = record
             (record.host, record.time) = (ImageHost.ownName(paths) ?? "", Int(now / 1_000))

@@ -5,6 +5,7 @@
 
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct MoveStop {
     private var stops: [[UInt8]] = []
@@ -13,7 +14,7 @@ struct MoveStop {
     init(_ group: VolumeGroup, _ hosts: DomainHosts) throws {
         guard let key = hosts.key else { return }
         for member in group.members where !member.isStopped {
-            let now = KeyFiles.exactNow()
+            let now = WallTime.current()
             let last = max(now, try hosts.order(of: member.spec.workload)?.fallbackTime ?? now)
             stops.append(
                 key.order(.run(member.spec, isStopped: true, turn: member.turn), after: last, isPause: true))

@@ -10,7 +10,7 @@ struct VolumeRecords {
     let paths: MeshPaths
 
     /// In milliseconds since 1970.
-    static var clock: UInt64 { UInt64(clamping: KeyFiles.exactNow().milliseconds) }
+    static var clock: UInt64 { UInt64(clamping: WallTime.current().milliseconds) }
 
     var all: [VolumeRecord] {
         entries(of: paths.volumeRecordsFolder).filter { !$0.contains(".") }.compactMap { name in

@@ -8,6 +8,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct Snapshot {
     /// The programs can't be paused for long enough.
@@ -17,7 +18,7 @@ struct Snapshot {
 
     let store: SnapshotStore
     /// The moment that it shows.
-    private(set) var time = KeyFiles.exactNow()
+    private(set) var time = WallTime.current()
     private(set) var pauseMilliseconds = 0
 
     /// - Parameters:
@@ -53,7 +54,7 @@ struct Snapshot {
             let generation = VolumeWriters.generation(paths)
             let writers = VolumeWriters(of: volumes, in: paths)
             let begin = monotonicMilliseconds()
-            time = KeyFiles.exactNow()
+            time = WallTime.current()
             if try worker.pass(mapped: writers.mappedFiles()) == .same { return true }
             // Without a writer there is no time limit, and one pass is enough.
             if writers.launches.isEmpty, VolumeWriters.generation(paths) == generation { return true }
@@ -63,7 +64,7 @@ struct Snapshot {
         let begin = monotonicMilliseconds()
         defer { pauseMilliseconds = max(pauseMilliseconds, monotonicMilliseconds() - begin) }
         guard let pause = try ProgramPause(writers) else { return false }
-        time = KeyFiles.exactNow()
+        time = WallTime.current()
         let processes = Set(writers.processes())
         let outcome = Result { try worker.pass(mapped: writers.mappedFiles(), until: pause.deadline) }
         // A program that has begun meanwhile wasn't paused.

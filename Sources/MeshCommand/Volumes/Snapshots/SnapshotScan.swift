@@ -11,6 +11,7 @@
 import CLinuxShims
 import Glibc
 import Primitives
+import SystemIO
 
 final class SnapshotScan {
     /// A pass has run out of time.
@@ -68,7 +69,7 @@ final class SnapshotScan {
     /// - Returns: whether anything may have changed since the last pass.
     func pass(mapped: Set<UInt64>, until deadline: Int) throws -> Bool {
         (self.mapped, self.deadline, found, hasChanged) = (mapped, deadline, [], false)
-        begun = UInt64(clamping: KeyFiles.exactNow().milliseconds) * 1_000_000
+        begun = UInt64(clamping: WallTime.current().milliseconds) * 1_000_000
         for volume in volumes {
             // The volume itself may be a link, which its owner has made.
             guard let real = realpath(volume, nil) else { continue }

@@ -10,17 +10,17 @@ extension MonotonicTime {
     }
 }
 
+extension WallTime {
+    package static func current() -> WallTime {
+        var time = timespec()
+        clock_gettime(CLOCK_REALTIME, &time)
+        return WallTime(milliseconds: Int64(time.tv_sec) * 1000 + Int64(time.tv_nsec) / 1_000_000)
+    }
+}
+
 extension Now {
     /// Both clocks of this host.
-    package static func current() -> Now {
-        let monotonic = MonotonicTime.current()
-        var wall = timespec()
-        clock_gettime(CLOCK_REALTIME, &wall)
-        return Now(
-            monotonic: monotonic,
-            wall: WallTime(
-                milliseconds: Int64(wall.tv_sec) * 1000 + Int64(wall.tv_nsec) / 1_000_000))
-    }
+    package static func current() -> Now { Now(monotonic: .current(), wall: .current()) }
 
     /// What the kernel calls this boot, whose clock is `monotonic`; empty where it doesn't say.
     package static let boot: String = {
