@@ -19,7 +19,10 @@ enum VolumeFilling {
         defer { if place >= 0 { close(place) } }
         if place >= 0, let path = ImageTree.path(of: place) { try copy(path, to: draft) }
         // Another workload may have mounted the volume meanwhile, though it is still empty.
-        guard mesh_rename_new(draft, folder) < 0 else { return }
+        guard mesh_rename_new(draft, folder) < 0 else {
+            Durable.syncName(folder)
+            return
+        }
         let code = errno
         Folders.remove(draft)
         guard code == EEXIST || code == ENOTEMPTY else {

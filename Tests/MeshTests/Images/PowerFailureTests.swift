@@ -12,7 +12,7 @@ struct PowerFailureTests {
         state=$1 image=$2; cd "$3"
         truncate -s 96M disk && mkfs.ext4 -q disk && mkdir -p "$state" after
         mount -o loop,commit=600 disk "$state" && chmod 700 "$state"
-        trap 'mesh rm --all >&2; mesh node stop >&2' EXIT
+        trap 'mesh rm shop/web plain/web pods/web >&2 || true; mesh node stop >&2' EXIT
         survives() (
             name=$1; shift
             cp disk cut && mount -o loop cut after
