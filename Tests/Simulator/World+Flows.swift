@@ -27,19 +27,21 @@ extension World {
 
     /// The paths of all sessions between the two are dead, as after a change of address, or live again. New ones can be had.
     package func setPaths(between first: Int, and second: Int, areDead: Bool) {
-        for (from, to) in [(first, second), (second, first)] {
-            for (link, end) in sidecars[from].links where end.sidecar == to {
-                sidecars[from].links[link]?.isDead = areDead
-            }
+        for (from, link) in links(between: first, and: second) {
+            sidecars[from].links[link]?.isDead = areDead
         }
     }
 
     /// Whatever is sent on their present sessions arrives after `span` at the earliest.
     package func stallPaths(between first: Int, and second: Int, for span: MonotonicTime.Span) {
-        for (from, to) in [(first, second), (second, first)] {
-            for (link, end) in sidecars[from].links where end.sidecar == to {
-                sidecars[from].lastArrival[link] = now.monotonic + span
-            }
+        for (from, link) in links(between: first, and: second) {
+            sidecars[from].lastArrival[link] = now.monotonic + span
+        }
+    }
+
+    private func links(between first: Int, and second: Int) -> [(from: Int, link: LinkID)] {
+        [(first, second), (second, first)].flatMap { from, to in
+            sidecars[from].links.filter { $0.value.sidecar == to }.map { (from: from, link: $0.key) }
         }
     }
 

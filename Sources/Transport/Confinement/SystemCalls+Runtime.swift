@@ -44,7 +44,7 @@ extension SystemCalls {
         SystemCall("set_robust_list", SYS_set_robust_list, because: "a thread's start"),
         SystemCall("rseq", SYS_rseq, because: "a thread's start"),
         SystemCall("sched_getaffinity", SYS_sched_getaffinity, because: "the number of processors"),
-        SystemCall("sched_yield", SYS_sched_yield, because: "locks"),
+        SystemCall("sched_yield", SYS_sched_yield, because: "locks, busy polling"),
         SystemCall("gettid", SYS_gettid, because: "a thread's number"),
         SystemCall(
             "prctl", SYS_prctl, .is(0, 15), only: "PR_SET_NAME", because: "names of threads"),
