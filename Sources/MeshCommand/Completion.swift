@@ -2,7 +2,7 @@ import ArgumentParser
 
 struct Completion: ParsableCommand {
     static let configuration = CommandConfiguration(
-        abstract: "Print a shell's completion of this command.",
+        commandName: "completion", abstract: "Print a shell's completion of this command.",
         discussion: """
             bash: mesh completion bash > ~/.local/share/bash-completion/completions/mesh
             zsh:  mesh completion zsh > a directory of $fpath, as _mesh

@@ -4,7 +4,7 @@ import SidecarProtocol
 
 struct Reload: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Apply a changed config file to a running workload.",
+        commandName: "reload", abstract: "Apply a changed config file to a running workload.",
         discussion: """
             Sets serves, accepts, calls, egress, records and otlp from the file and the flags \
             of mesh-launch; a missing key gets its default. Flows that are no longer allowed end at once, and \

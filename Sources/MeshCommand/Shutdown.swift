@@ -2,6 +2,7 @@ import ArgumentParser
 
 struct Shutdown: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "shutdown",
         abstract: "End a workload: its program is told to stop, and its sidecar follows.",
         discussion: "Exit codes: 0 all of its instances were told; 1 one wasn't, or none has the name.")
 

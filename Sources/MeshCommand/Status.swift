@@ -4,7 +4,7 @@ import SidecarProtocol
 
 struct Status: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Show this host's running workloads and their state.",
+        commandName: "status", abstract: "Show this host's running workloads and their state.",
         discussion: """
             If a strong state doesn't answer, it prints the reason and the fix. A workload that doesn't run here is looked for on \
             the other hosts of the domain.

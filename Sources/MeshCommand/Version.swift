@@ -6,7 +6,7 @@ enum MeshVersion {
 }
 
 struct Version: Verb {
-    static let configuration = CommandConfiguration(abstract: "Print the version.")
+    static let configuration = CommandConfiguration(commandName: "version", abstract: "Print the version.")
 
     @Flag(help: "Answer in JSON.") var json = false
 

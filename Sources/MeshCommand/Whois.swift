@@ -3,7 +3,7 @@ import SidecarProtocol
 
 struct Whois: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Name the workload behind an address or a flow.",
+        commandName: "whois", abstract: "Name the workload behind an address or a flow.",
         discussion: """
             An address of the mesh is private to the sidecar that gave it out, so each answer names the \
             workload that sees it so. A flow that isn't open is looked for in the records.

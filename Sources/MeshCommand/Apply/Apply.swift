@@ -5,7 +5,7 @@ import SidecarProtocol
 
 struct Apply: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Run the workloads of files, and keep them running.",
+        commandName: "apply", abstract: "Run the workloads of files, and keep them running.",
         discussion: """
             A program that ends is restarted, survives a logout, and returns after a reboot. Applying \
             a file again applies its differences: access rules take effect while the program runs, \

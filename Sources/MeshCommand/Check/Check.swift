@@ -2,6 +2,7 @@ import ArgumentParser
 
 struct Check: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "check",
         abstract:
             "Test this host and its running workloads, and print a fix for each problem.",
         discussion: """

@@ -2,6 +2,7 @@ import ArgumentParser
 
 struct Edges: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "edges",
         abstract: "Show the graph of connections: callers, callees, ports, flows, bytes, refusals.",
         discussion: """
             Reads all records files that you can read, and asks the running sidecars of all hosts. Expired records \

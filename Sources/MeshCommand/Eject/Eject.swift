@@ -15,7 +15,7 @@ import SidecarProtocol
 
 struct Eject: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Stop a compose project, and hand its volumes and images to docker.",
+        commandName: "eject", abstract: "Stop a compose project, and hand its volumes and images to docker.",
         discussion: """
             Afterwards docker compose up runs the same file with the same data. Volumes on other hosts move to this one first. \
             mesh keeps its own volumes as they are, and mesh apply goes on from those. Repeating the command copies nothing \

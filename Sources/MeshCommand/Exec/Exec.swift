@@ -6,7 +6,7 @@ import SystemIO
 
 struct Exec: ParsableCommand {
     static let configuration = CommandConfiguration(
-        abstract: "Run a command inside a running workload.",
+        commandName: "exec", abstract: "Run a command inside a running workload.",
         discussion: """
             It is in the workload's network, sees the workload's files, and has its user and its variables. Signals to \
             this command are forwarded to the program. mesh exec -it NAME bash is a shell there. A workload that doesn't run here is looked for on \

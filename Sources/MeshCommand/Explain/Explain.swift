@@ -5,6 +5,7 @@ import SidecarProtocol
 
 struct Explain: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "explain",
         abstract: "Say whether one workload may call another, by which rule, and at which end.",
         discussion: """
             Asks both running sidecars for their rules (calls and egress of FROM, serves and accepts of \

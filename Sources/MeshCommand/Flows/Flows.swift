@@ -4,6 +4,7 @@ import SidecarProtocol
 
 struct Flows: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "flows",
         abstract: "Show flows: those that are open, those that ended, or each as it happens.",
         discussion: """
             Both sidecars report a flow inside the mesh, under one flow id; --json has both reports. \

@@ -5,7 +5,7 @@ import SidecarProtocol
 
 struct Forward: ParsableCommand {
     static let configuration = CommandConfiguration(
-        abstract: "Forward a local port to a workload, until interrupted.",
+        commandName: "forward", abstract: "Forward a local port to a workload, until interrupted.",
         discussion: """
             mesh forward db:5432, and then psql -h 127.0.0.1. The connections come from a workload that has your own \
             name (--as names another), and the callee's accepts decides on them as on all others.

@@ -5,6 +5,7 @@ import SidecarProtocol
 
 struct History: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "history",
         abstract:
             "Show the events of all hosts: starts, ends and their reasons, moves, changes, refusals.",
         discussion: """

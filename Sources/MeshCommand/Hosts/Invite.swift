@@ -4,6 +4,7 @@ import SidecarProtocol
 
 struct Invite: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "invite",
         abstract: "Let another host join this one's trust domain: print a token for mesh join.",
         discussion: """
             The join token, the last line, admits one host, or as many as --hosts says, within ten \

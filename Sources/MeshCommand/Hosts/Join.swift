@@ -5,7 +5,7 @@ import SidecarProtocol
 
 struct Join: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Join another host's trust domain, by the token of mesh invite.",
+        commandName: "join", abstract: "Join another host's trust domain, by the token of mesh invite.",
         discussion: """
             Returns once this host has joined, and names resolve across the hosts. Without a token on the \
             command line, where other users can see it for that moment, it is read from standard input.

@@ -5,7 +5,7 @@ import SidecarProtocol
 
 struct Logs: ParsableCommand {
     static let configuration = CommandConfiguration(
-        abstract: "Print the output of workloads, and how they ended.",
+        commandName: "logs", abstract: "Print the output of workloads, and how they ended.",
         discussion: """
             Covers workloads that keep a log (log: 10mb in the config file, or --log 10mb), whether they run or have \
             ended. Both of the program's streams are printed unchanged; notes on losses and its end \

@@ -4,7 +4,7 @@ import ArgumentParser
 
 struct Stop: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Stop a managed workload, until mesh restart or mesh apply.",
+        commandName: "stop", abstract: "Stop a managed workload, until mesh restart or mesh apply.",
         discussion:
             "It stays stopped over a reboot. Exit codes: 0 it has ended; 1 there is none of that name."
     )
@@ -17,7 +17,7 @@ struct Stop: Verb {
 
 struct Restart: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Restart a managed workload.",
+        commandName: "restart", abstract: "Restart a managed workload.",
         discussion:
             "Several instances go one after the other; NAME.2 is the second alone. Exit codes: 0 it runs again; 1 it doesn't, or there is none of that name."
     )
@@ -30,7 +30,7 @@ struct Restart: Verb {
 
 struct Rm: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Stop a managed workload, and remove it.",
+        commandName: "rm", abstract: "Stop a managed workload, and remove it.",
         discussion: """
             The file that it was applied from stays, and so do its output (mesh logs) and its \
             data at state.mesh. Exit codes: 0 it is gone; 1 there is none of that name.
@@ -44,7 +44,7 @@ struct Rm: Verb {
 
 struct Rollback: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Undo the last mesh apply that changed these workloads.",
+        commandName: "rollback", abstract: "Undo the last mesh apply that changed these workloads.",
         discussion: """
             Instances change one after the other, each once the one before is ready. A second rollback restores the change. \
             Exit codes: 0 all run; 1 one doesn't, or there is none of that name.

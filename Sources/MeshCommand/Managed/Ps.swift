@@ -5,7 +5,7 @@ import SidecarProtocol
 
 struct Ps: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Show the managed workloads, and how each last run ended.",
+        commandName: "ps", abstract: "Show the managed workloads, and how each last run ended.",
         discussion: """
             In a domain it lists the instances of all hosts, from the state that they share; in JSON those of other hosts \
             have a member host. The output of a program on another host is in mesh logs and mesh history.

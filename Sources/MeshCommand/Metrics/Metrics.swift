@@ -3,7 +3,7 @@ import SidecarProtocol
 
 struct Metrics: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Merge the metrics of all instances, for Prometheus.",
+        commandName: "metrics", abstract: "Merge the metrics of all instances, for Prometheus.",
         discussion: """
             Without --listen, prints them once. Each sample says its workload and instance; \
             mesh_instance_up says which instances answer. Prometheus sets a label instance of its own: ask for \

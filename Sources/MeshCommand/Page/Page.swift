@@ -4,6 +4,7 @@ import Glibc
 
 struct Page: ParsableCommand {
     static let configuration = CommandConfiguration(
+        commandName: "page",
         abstract: "Show hosts, services, connections, refusals, history and logs in a browser.",
         discussion: """
             Prints an address on this host's loopback, which lets one browser in, and then the next such address. The page \

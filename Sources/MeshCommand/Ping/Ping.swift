@@ -3,6 +3,7 @@ import SidecarProtocol
 
 struct Ping: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "ping",
         abstract: "Test how this host's workloads reach another one: path, session, round trip, verdicts.",
         discussion: """
             Each running workload that names it in its calls, or that it calls, is asked; its sidecar opens a \

@@ -7,7 +7,7 @@ import SidecarProtocol
 
 struct Cordon: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Stop placing new workloads on a host.",
+        commandName: "cordon", abstract: "Stop placing new workloads on a host.",
         discussion: "Exit codes: 0 done; 1 there is no such host, or this one has no right to change it.")
 
     @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
@@ -18,6 +18,7 @@ struct Cordon: Verb {
 
 struct Uncordon: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "uncordon",
         abstract: "Place workloads on a host again, after mesh hosts cordon or mesh hosts drain.",
         discussion: "Exit codes: 0 done; 1 there is no such host, or this one has no right to change it.")
 
@@ -29,6 +30,7 @@ struct Uncordon: Verb {
 
 struct Drain: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "drain",
         abstract: "Move a host's workloads to other hosts, so that it can be shut down.",
         discussion: """
             Each instance stops there once its replacement is ready elsewhere. A workload with no other eligible host keeps \
@@ -169,7 +171,7 @@ struct Drain: Verb {
 
 struct Label: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Set a host's labels, such as disk=ssd, for the config key hosts.",
+        commandName: "label", abstract: "Set a host's labels, such as disk=ssd, for the config key hosts.",
         discussion: """
             zone=eu-west-1a, or topology.kubernetes.io/zone=…, also says where it stands: callers prefer instances of \
             their own zone.

@@ -7,6 +7,7 @@ import SidecarProtocol
 
 struct Plan: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "plan",
         abstract: "Show how each line of a compose file or manifest is handled, without running it.",
         discussion: """
             Each line works as written, works differently, has no effect, or is refused with an alternative. \

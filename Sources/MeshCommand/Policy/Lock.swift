@@ -4,7 +4,7 @@ import SidecarProtocol
 
 struct Lock: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Stop all flows from and to an identity for a time, at once.",
+        commandName: "lock", abstract: "Stop all flows from and to an identity for a time, at once.",
         discussion: """
             Adds the lock to the policy, and signs it (needs this host's policy key). An existing \
             lock of the same identity gets the new time.
@@ -48,7 +48,7 @@ struct Lock: Verb {
 
 struct Unlock: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "End a lock before its time.",
+        commandName: "unlock", abstract: "End a lock before its time.",
         discussion: """
             Exit codes: 0 in force here; 1 there is no such lock, or not signed, not taken, or a sidecar \
             here doesn't enforce it yet.

@@ -8,7 +8,7 @@ import SidecarProtocol
 
 struct Run: ParsableCommand {
     static let configuration = CommandConfiguration(
-        abstract: "Run a service once at this terminal, usually with another command.",
+        commandName: "run", abstract: "Run a service once at this terminal, usually with another command.",
         discussion: """
             It has the service's image, variables, volumes and name, and may call the service's callees and \
             the running service itself. Nobody calls it, and no port leads to it. The service is one of the compose file of this \

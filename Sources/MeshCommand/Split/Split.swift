@@ -4,6 +4,7 @@ import SidecarProtocol
 
 struct Split: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "split",
         abstract: "Divide a workload's flows among its versions: mesh policy split web 1.4=95 2.0=5.",
         discussion: """
             Applies to all callers in the domain: it adds the shares to the policy, and signs it (needs this host's \

@@ -4,6 +4,7 @@ import SidecarProtocol
 
 struct Tap: ParsableCommand {
     static let configuration = CommandConfiguration(
+        commandName: "tap",
         abstract: "Follow a workload's flows: a line as each opens, closes or is refused.",
         discussion: """
             From now on, and until interrupted. Instances that start later are followed too.

@@ -4,7 +4,7 @@ import Placement
 
 struct Top: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "Watch the workloads: their flows, traffic, processor time and memory.",
+        commandName: "top", abstract: "Watch the workloads: their flows, traffic, processor time and memory.",
         discussion: """
             Redraws until interrupted; without a terminal it prints one table after another. Rates are those of \
             the time since the last drawing; with --once, those since each sidecar began. CPU% and MEMORY are the \

@@ -3,6 +3,7 @@ import Glibc
 
 struct Trace: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "trace",
         abstract: "Compare both ends' records of a flow: times, peers, bytes and differences.",
         discussion: """
             Looks through all records files that you can read, and asks the sidecars that run. Records of other \

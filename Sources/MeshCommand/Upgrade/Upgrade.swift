@@ -4,6 +4,7 @@ import SidecarProtocol
 
 struct Upgrade: Verb {
     static let configuration = CommandConfiguration(
+        commandName: "upgrade",
         abstract: "Bring all hosts to a new release of mesh, while their programs run on.",
         discussion: """
             Upgrades host by host, this one first, and workload by workload. New connections wait for a moment, and those that \

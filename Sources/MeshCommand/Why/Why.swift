@@ -3,7 +3,7 @@ import SidecarProtocol
 
 struct Why: Verb {
     static let configuration = CommandConfiguration(
-        abstract: "List recent refusals, each with the line that would allow it.",
+        commandName: "why", abstract: "List recent refusals, each with the line that would allow it.",
         discussion: """
             Problems of a strong state come first. \
             For a workload of the domain it also prints each host's reason for running it or not. \

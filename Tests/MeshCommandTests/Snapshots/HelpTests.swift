@@ -48,6 +48,11 @@ import Testing
         #expect(WrongVerb.complaint(words) == nil)
     }
 
+    @Test("every command states its name, since deriving the names would double the time of a start")
+    func statedNames() {
+        for command in HelpTests.commands { #expect(command.configuration.commandName != nil, "\(command)") }
+    }
+
     @Test("every verb says its exit codes and offers JSON")
     func conventions() {
         for command in HelpTests.commands where command.configuration.subcommands.isEmpty {
