@@ -9,10 +9,12 @@ struct MissingLibraryTests {
             let script = """
                 mount --bind /dev/null "$(realpath /usr/lib/*/libslirp.so.0)"
                 exec mesh-launch --name one --datapath slirp --call web -- \\
-                    sh -c 'while :; do getent hosts web.mesh; sleep 1; done'
+                    sh -c 'while :; do timeout 0.5 getent hosts web.mesh; printf .; sleep 0.5; done'
                 """
             let launch = try mesh.start(["unshare", "-m", "bash", "-ec", script], as: "one")
             try await eventually("the message") { launch.error.contains("apt install libslirp0") }
+            let lookups = launch.output.count
+            try await eventually("further lookups") { launch.output.count >= lookups + 3 }
             #expect(launch.error.components(separatedBy: "libslirp0").count == 2)
         }
     }
