@@ -33,7 +33,7 @@ struct ProgramGroup {
     /// - Parameter channel: to init.
     init(_ plan: LaunchPlan, channel: Int32) {
         let wanted = plan.configuration.programs
-        programs = ProgramSet(wanted, ends: plan.configuration.ends, at: ProgramGroup.now())
+        programs = ProgramSet(wanted, ends: plan.configuration.ends, at: MonotonicTime.current())
         self.channel = channel
         self.plan = plan
         standingsFile = plan.instanceFolder + "/" + MeshPaths.programsName
@@ -48,8 +48,6 @@ struct ProgramGroup {
             members[members.count - 1].stopSignal = part?.image.program.stopSignal ?? plan.stopSignal
         }
     }
-
-    private static func now() -> MonotonicTime { MonotonicTime.current() }
 
     // MARK: The loop
 
@@ -75,7 +73,7 @@ struct ProgramGroup {
     mutating func act() {
         // A start may be what another program waits for.
         while true {
-            let orders = programs.orders(at: ProgramGroup.now())
+            let orders = programs.orders(at: MonotonicTime.current())
             for order in orders {
                 switch order {
                 case .start(let index): start(index)
@@ -106,7 +104,7 @@ struct ProgramGroup {
     private mutating func start(_ index: Int) {
         do throws(LaunchFailure) {
             members[index].connection = try order(index)
-            programs.started(index, at: ProgramGroup.now())
+            programs.started(index, at: MonotonicTime.current())
             noteStandings()
         } catch { ended(index, ExitCode.ownFailure << 8, "didn't start: \(error)") }
     }
@@ -156,7 +154,7 @@ struct ProgramGroup {
     private mutating func ended(_ index: Int, _ status: Int32, _ text: String) {
         if members[index].connection >= 0 { close(members[index].connection) }
         members[index].connection = -1
-        let now = ProgramGroup.now()
+        let now = MonotonicTime.current()
         programs.ended(index, status, at: now)
         var text = text + (plan.limited?.news().map { ": it \($0)" } ?? "")
         if case .idle(let due?) = programs.entries[index].phase {
@@ -173,7 +171,8 @@ struct ProgramGroup {
     /// For `mesh ps`.
     private func noteStandings() {
         let wall = WallTime.current()
-        let standings = programs.standings(at: ProgramGroup.now(), wall: UInt64(max(0, wall.milliseconds)))
+        let standings = programs.standings(
+            at: MonotonicTime.current(), wall: UInt64(max(0, wall.milliseconds)))
         // Where the disk is full, the last ones stay.
         try? SmallFile.replace(standingsFile, ProgramStanding.encoded(standings))
     }

@@ -4,8 +4,8 @@
 //
 //   skopeo copies into a layout of its own below `coming` (`BlobStaging`). A layer that is here already isn't
 //   sent again, also after a copy that broke off. umoci unpacks it beside that. Both are renamed to their places once
-//   they are whole and on the disk, and only then is the name there. So nothing that is half done is ever found. Before that, files of layers
-//   that other images have, too, become links to theirs (`TreeLinks`).
+//   they are whole and on the disk, and only then is the name there. So nothing that is half done is ever found. Before
+//   that, files of layers that other images have, too, become links to theirs (`TreeLinks`).
 //
 //   An image whose name goes to another one stays pinned by its digest, for as long as an order or its predecessor names it.
 //

@@ -9,7 +9,7 @@ import Testing
 struct PowerFailureTests {
     /// `survives NAME PATH…` prints the name if these files of the state directory are the same after a power failure.
     private static let script = """
-        state=$1 image=$2; cd "$3"
+        state=$1 image=$2 PATH=$PATH:/usr/sbin; cd "$3"
         truncate -s 96M disk && mkfs.ext4 -q disk && mkdir -p "$state" after
         mount -o loop,commit=600 disk "$state" && chmod 700 "$state"
         trap 'mesh rm shop/web plain/web pods/web >&2 || true; mesh node stop >&2' EXIT
