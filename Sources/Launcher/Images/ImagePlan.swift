@@ -18,6 +18,10 @@ struct ImagePlan {
     /// Held for as long as the launcher lives, so that nobody removes the files under it.
     let lock: Int32
 
+    var hasKeptVolumes: Bool {
+        volumes.contains { if case .kept = $0.source { true } else { false } }
+    }
+
     func environment(hasState: Bool) -> [SystemText] {
         var variables = WorkloadEnvironment(program.environment.map { SystemText($0) })
         devices.extend(&variables, under: ownVariables)

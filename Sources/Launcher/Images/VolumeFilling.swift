@@ -5,6 +5,9 @@ import Glibc
 import SystemIO
 
 enum VolumeFilling {
+    /// A draft is locked for as long as a launch fills it.
+    private static let draftPrefix = ".filling-"
+
     /// Does nothing where the volume is there. Others that fill it at the same time have the same to put there.
     ///
     /// - Parameters:
@@ -13,8 +16,10 @@ enum VolumeFilling {
     static func fill(_ folder: String, from root: Int32, at target: String) throws(LaunchFailure) {
         guard !Folders.exists(folder) else { return }
         let end = folder.lastIndex(of: "/") ?? folder.startIndex
-        let draft = "\(folder[..<end])/.new-\(getpid())-\(UInt32.random(in: 0...(.max)))"
-        try checked(mkdir(draft, 0o755), "can't make the volume \(folder)") { _ in "make room on that disk" }
+        let parent = String(folder[..<end])
+        removeAbandonedDrafts(in: parent)
+        let (draft, lock) = try makeDraft(in: parent, for: folder)
+        defer { close(lock) }
         let place = mesh_open_inside(root, target, Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
         defer { if place >= 0 { close(place) } }
         if place >= 0, let path = ImageTree.path(of: place) { try copy(path, to: draft) }
@@ -39,6 +44,33 @@ enum VolumeFilling {
         where mkdir(path, mode) < 0 && errno != EEXIST {
             throw LaunchFailure(
                 "can't make the directory \(path): \(errorText(errno))", fix: "make room on that disk")
+        }
+    }
+
+    private static func makeDraft(
+        in parent: String, for folder: String
+    ) throws(LaunchFailure) -> (path: String, lock: Int32) {
+        while true {
+            let draft = "\(parent)/\(draftPrefix)\(UInt64.random(in: 0...(.max)))"
+            try checked(mkdir(draft, 0o755), "can't make the volume \(folder)") { _ in
+                "make room on that disk"
+            }
+            // Until it is locked, another launch may remove it as abandoned.
+            let lock = open(draft, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+            if lock < 0, errno == ENOENT { continue }
+            try checked(lock, "can't make the volume \(folder)")
+            flock(lock, LOCK_EX)
+            if Folders.exists(draft) { return (draft, lock) }
+            close(lock)
+        }
+    }
+
+    private static func removeAbandonedDrafts(in parent: String) {
+        for name in Folders.list(parent) where name.hasPrefix(draftPrefix) {
+            let lock = open("\(parent)/\(name)", O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+            guard lock >= 0 else { continue }
+            if flock(lock, LOCK_EX | LOCK_NB) == 0 { Folders.remove("\(parent)/\(name)") }
+            close(lock)
         }
     }
 

@@ -63,7 +63,8 @@ final class Supervisor {
     private var strangers: [pid_t: Int32] = [:]
     /// How often the sidecar has missed the node since it began.
     private var nodeRequests = 0
-    private let readyBy: UInt64
+    /// Nil once the launch waits for its volumes without a limit.
+    private var readyBy: UInt64?
     /// When what can wait until the program has begun is done, in nanoseconds; nil once it is.
     private var tidyAt: UInt64?
     /// For a workload that `mesh apply` keeps, once it runs.
@@ -145,10 +146,7 @@ final class Supervisor {
     private func actOnTime() {
         let now = MonotonicTime.current().nanoseconds
         if !isRunning {
-            guard now >= readyBy, outcome == nil else { return }
-            fail(
-                "mesh-sidecar isn't ready after \(Supervisor.patience / 1_000_000_000) s",
-                fix: folder.logTail())
+            if let readyBy, now >= readyBy, outcome == nil { handleLateStart() }
             return
         }
         lease?.act(at: now)
@@ -161,6 +159,20 @@ final class Supervisor {
         if let status = group?.outcome, outcome == nil {
             outcome = .workload(waitStatus: status, complaint: nil)
         }
+    }
+
+    /// Fails the launch, unless it may be filling a volume: that takes as long as the disk needs.
+    private func handleLateStart() {
+        let after = "after \(Supervisor.patience / 1_000_000_000) s"
+        guard sidecar.isReady else { return fail("mesh-sidecar isn't ready \(after)", fix: folder.logTail()) }
+        guard plan.image?.hasKeptVolumes == true || plan.parts.contains(where: \.image.hasKeptVolumes) else {
+            return fail(
+                "the program's files aren't mounted \(after)",
+                fix: "check this host's disks and network mounts")
+        }
+        readyBy = nil
+        StandardStreams.complain(
+            "still preparing the volumes \(after); a large new volume or a slow disk takes longer")
     }
 
     // MARK: Messages
