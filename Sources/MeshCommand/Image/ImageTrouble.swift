@@ -4,7 +4,10 @@ import Glibc
 
 enum ImageTrouble {
     static func complaint(_ said: String, _ source: ImageSource) -> Complaint {
-        let lower = said.lowercased()
+        // Names and addresses may hold any word, such as "x509" or "404".
+        let lower = said.lowercased().split(separator: " ")
+            .filter { word in source.registry.map { !word.contains($0.lowercased()) } ?? true }
+            .filter { !$0.contains("://") }.joined(separator: " ")
         let registry = source.registry ?? "it"
         func has(_ words: String...) -> Bool { words.contains { lower.contains($0) } }
         if has("no space left", "disk quota exceeded") { return full(source.title) }
@@ -29,7 +32,7 @@ enum ImageTrouble {
                     "check its name; to log in: mesh image pull --login USER \(source.title), or skopeo login \(registry)"
             )
         }
-        if has("manifest unknown", "name unknown", "not found", "404") {
+        if has("manifest unknown", "name unknown", "not found", " 404 ", " 404,") {
             return Complaint("\(registry) has no \(source.title)", fix: "check its name and tag")
         }
         if has("no such host", "server misbehaving", "temporary failure in name resolution") {

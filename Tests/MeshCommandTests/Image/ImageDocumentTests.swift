@@ -37,6 +37,10 @@ import Testing
                 "pinging: Get \\\"https://r/v2/\\\": dial tcp 1.2.3.4:443: connect: connection refused",
                 "connection refused"
             ),
+            ("reading manifest 1 in r.example/x: StatusCode: 404, <html>", "has no"),
+            ("reading blob sha256:a404b: read tcp 10.0.0.2:40412: connection reset by peer", "try again"),
+            ("initializing source docker://r.example/x509-exporter:1: i/o timeout", "try again"),
+            ("reading manifest 1 in r.example/access-denied: manifest unknown", "has no"),
             ("something new: with a cause", "something new: with a cause"),
         ])
     func troubles(said: String, expected: String) throws {
