@@ -44,6 +44,17 @@ struct BusyPollingTests {
         #expect(loop.run([150], times: 100).count <= 20)
     }
 
+    @Test("rare stalls cause no pause, and frequent ones do", arguments: [(2_000, false), (100, true)])
+    func stalls(pollsBetween: Int, pauses: Bool) {
+        var loop = Loop()
+        var hasPaused = false
+        for _ in 0..<10 {
+            loop.polling.beginTurn(at: loop.now, polled: .milliseconds(3))
+            if loop.run([40], times: pollsBetween).count < pollsBetween - 10 { hasPaused = true }
+        }
+        #expect(hasPaused == pauses)
+    }
+
     @Test("polling pauses after it has lost the processor, for five seconds at most")
     func stall() {
         var loop = Loop()

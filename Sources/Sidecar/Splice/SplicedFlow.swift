@@ -99,6 +99,7 @@ final class SplicedFlow: WorkloadFlow {
             let count = recv(from.descriptor, room.baseAddress, room.count, Int32(MSG_DONTWAIT))
             if count > 0 {
                 passed += count
+                events.noteRead(count)
                 if count < room.count, !from.hasEnd { from.hasInput = false }
                 let isAdmitted =
                     from === caller ? permit.admitReceived(count) : permit.admitSent(count)

@@ -11,6 +11,9 @@ package struct BusyPolling {
     /// A poll that lasts this long has yielded its processor to a busy program. A sleeper would have been woken at once.
     private static let stall = MonotonicTime.Span.milliseconds(1)
     private static let pauseMaximum = MonotonicTime.Span.seconds(5)
+    /// A quiet host has rare stalls too. Each quick poll pays for them with a part of the time that it saved.
+    private static let creditPerPoll: UInt64 = 2_000
+    private static let creditMaximum: UInt64 = 10_000_000
     /// Every second one of the last eight waits.
     private static let sameSide: UInt8 = 0b1010_1010
 
@@ -18,6 +21,8 @@ package struct BusyPolling {
     private var shortWaits: UInt8 = 0
     private var waitStart = MonotonicTime(nanoseconds: 0)
     private var pauseEnd = MonotonicTime(nanoseconds: 0)
+    /// The nanoseconds of stalls that cause no pause.
+    private var credit = Self.creditMaximum
 
     package init() {}
 
@@ -26,8 +31,15 @@ package struct BusyPolling {
         // A sleeper's wait includes its waking.
         let limit = polled.nanoseconds == 0 ? Self.span * 3 / 2 : Self.span
         shortWaits = shortWaits << 1 | (now - waitStart <= limit ? 1 : 0)
-        // Stalls then take half a percent of the time.
-        if polled >= Self.stall { pauseEnd = now + min(polled * 200, Self.pauseMaximum) }
+        if polled >= Self.stall {
+            let paid = min(credit, polled.nanoseconds)
+            credit -= paid
+            // Unpaid stalls then take half a percent of the time.
+            let unpaid = MonotonicTime.Span(nanoseconds: polled.nanoseconds - paid)
+            pauseEnd = now + min(unpaid * 200, Self.pauseMaximum)
+        } else if polled.nanoseconds > 0, polled < Self.span {
+            credit = min(credit + Self.creditPerPoll, Self.creditMaximum)
+        }
     }
 
     /// - Returns: whether to poll in the next wait.

@@ -206,13 +206,16 @@ package final class SocketEvents {
             }
         }
         if count > 0 {
-            bytesReadInTurn &+= count
+            noteRead(count)
             if count == limit { readBytes = min(limit * 4, SocketEvents.readBytesMost) }
             return .bytes(buffer, isAll: count < limit)
         }
         if failure == 0 { return .end }
         return failure == EAGAIN ? .nothing : .failure(failure)
     }
+
+    /// Counts bytes for `BusyPolling`. `read` does so itself.
+    package func noteRead(_ count: Int) { bytesReadInTurn &+= count }
 
     /// Where bytes may lie that are passed on at once.
     package var scratch: UnsafeMutableRawBufferPointer {
