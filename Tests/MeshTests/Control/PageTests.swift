@@ -66,7 +66,7 @@ struct PageTests {
             let driver = URL(filePath: #filePath).deletingLastPathComponent().appending(path: "browse.py")
                 .path
             let words = ["python3", driver, "default/cart=<img", "=→ vault.mesh", "=→ default/web"]
-            let run = try await host.mesh.start(["ip", "netns", "exec", host.network] + words, as: "browse")
+            let run = try await host.mesh.start(host.entry + words, as: "browse")
                 .outcome(within: .seconds(400))
             try #require(run.isSuccess, "\(run)")
             let found = try JSON(parsing: run.output)

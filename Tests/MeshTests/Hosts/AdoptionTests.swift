@@ -36,7 +36,9 @@ struct AdoptionTests {
                 "sh", "-c", "mkdir \"$1\" && tar -xf \"$2\" -C \"$1\"", "sh", old, Self.archive,
             ])
             let layout = try await ImageMaker(mesh: a.mesh).make("small", ["sleep"])
-            for host in hosts { try await host.type("image", "import", layout, "small", in: old) }
+            for host in hosts {
+                try await host.type("image", "import", host.receive(layout), "small", in: host.receive(old))
+            }
             for host in hosts.dropFirst() {
                 let code = try await a.type("invite", "--may-run", "*/*", in: old).split(separator: "\n").last
                 try await host.type("join", "--host", host.name, String(code ?? ""), in: old)

@@ -107,7 +107,7 @@ extension DataTests {
                 try await succeed(b, "image", "list").contains("shop")
             }
 
-            try await a.ip("-n", a.network, "link", "set", "eth0", "down")
+            try await a.cutOff()
             await a.kill()
             try await eventually("the loss to be told") {
                 try await b.mesh("ps").output.contains("shop/db waits")
@@ -125,7 +125,7 @@ extension DataTests {
     }
 
     private func startBookings(on home: Host, beside holder: Host) async throws -> Bookings {
-        let db = Bookings(holder: holder, out: home.mesh.makeFolder("out", mode: 0o777))
+        let db = Bookings(holder: holder, out: try NetworkShare.directory())
         try await succeed(home, "image", "import", try await shopImage(home.mesh), "shop")
         let file = try home.mesh.write(
             """

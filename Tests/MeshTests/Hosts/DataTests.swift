@@ -20,7 +20,6 @@ struct DataTests {
         for guest in guests { try await succeed(guest, "join", "--host", guest.name, code) }
     }
 
-    /// The first host has the machine's name.
     func ownName(_ host: Host) async throws -> String {
         try #require(
             try JSON(parsing: try await succeed(host, "hosts", "--json")).list.first { $0["own"].isTrue }?[
@@ -90,7 +89,7 @@ struct DataTests {
             """, to: "compose.yaml")
     }
 
-    func shopImage(_ mesh: Mesh) async throws -> String {
+    func shopImage(_ mesh: Mesh, with programs: [String] = []) async throws -> String {
         try Skip.unlessInstalled("busybox", Self.postgres + "/bin/postgres")
         let more = """
             mkdir -p .\(Self.postgres)/bin .\(Self.postgres)/lib usr/share/postgresql srv/cgi-bin
@@ -105,7 +104,7 @@ struct DataTests {
             cp \(try mesh.write(Self.database, to: "database")) database
             cp \(try mesh.write(Self.page, to: "page", mode: 0o755)) srv/cgi-bin/shop
             """
-        return try await ImageMaker(mesh: mesh).make("shop", ["sh", "cat", "busybox"], more: more)
+        return try await ImageMaker(mesh: mesh).make("shop", ["sh", "cat", "busybox"] + programs, more: more)
     }
 
     private func get(_ query: String, _ host: Host) async throws -> String {
@@ -135,7 +134,7 @@ struct DataTests {
                 try await succeed(holder == "b" ? b : c, "image", "list").contains("shop")
             }
 
-            try await a.ip("-n", a.network, "link", "set", "eth0", "down")
+            try await a.cutOff()
             await a.kill()
             unlink(a.mesh.work + "/compose.yaml")
             let screen = try await awaited("the loss to be told") { () -> String? in
@@ -162,7 +161,7 @@ struct DataTests {
     ///
     /// - Returns: the folder in which it acknowledges rows.
     private func startLedger(on host: Host, copies: Int) async throws -> String {
-        let out = host.mesh.makeFolder("out")
+        let out = try NetworkShare.directory()
         try await succeed(host, "image", "import", try await Ledger.image(host.mesh), "ledger")
         let file = try host.mesh.write(
             """
@@ -263,7 +262,7 @@ struct DataTests {
                 try await succeed(b, "image", "list").contains("ledger")
             }
 
-            try await a.ip("-n", a.network, "link", "set", "eth0", "down")
+            try await a.cutOff()
             try await eventually("the loss to be told") {
                 try await b.mesh("ps").output.contains("bank/ledger waits")
             }
@@ -280,7 +279,7 @@ struct DataTests {
 
             // An order from the former home, which is later than the takeover's and names the older data.
             try await succeed(a, "restart", "bank/ledger")
-            try await a.ip("-n", a.network, "link", "set", "eth0", "up")
+            try await a.reconnect()
             try await eventually("the former volumes to be kept aside", within: Self.slow) {
                 folders(a).count { $0.contains("@") } == 2
             }

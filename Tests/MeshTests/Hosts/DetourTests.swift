@@ -121,7 +121,7 @@ struct DetourTests {
             var files: [String] = []
             for number in 1...6 {
                 files.append(
-                    try both.mesh.write(
+                    try both.write(
                         "mesh: 1\nworkload: w\(number)\ncommand: [sleep, infinity]\n", to: "w\(number).yaml"))
             }
             let applied = try await both.start(["mesh", "apply"] + files, as: "apply").outcome()

@@ -7,9 +7,7 @@ extension Host {
     /// Runs one of mesh's commands, which has to succeed.
     @discardableResult
     func does(_ words: [String], environment: [String: String] = [:]) async throws -> String {
-        let outcome = try await mesh.start(
-            ["ip", "netns", "exec", network, "mesh"] + words, as: words[0], environment: environment
-        ).outcome()
+        let outcome = try await start(["mesh"] + words, as: words[0], environment: environment).outcome()
         guard outcome.isSuccess else { throw HarnessError("\(name): \(words): \(outcome)") }
         return outcome.output
     }
@@ -32,7 +30,7 @@ extension Host {
     func sleeper(_ name: String, _ lines: String...) throws -> String {
         let text = (["mesh: 1", "workload: \(name)", "command: [sleep, infinity]"] + lines).joined(
             separator: "\n")
-        return try mesh.write(text + "\n", to: "\(name).yaml")
+        return try write(text + "\n", to: "\(name).yaml")
     }
 
     /// The hosts that run it, as this one tells.

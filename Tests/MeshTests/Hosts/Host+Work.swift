@@ -13,7 +13,7 @@ extension Host {
     }
 
     func config(_ name: String, _ lines: String...) throws -> String {
-        try mesh.write("mesh: 1\nworkload: \(name)\n" + lines.map { $0 + "\n" }.joined(), to: name + ".yaml")
+        try write("mesh: 1\nworkload: \(name)\n" + lines.map { $0 + "\n" }.joined(), to: name + ".yaml")
     }
 
     /// This host's rows of `mesh ps`.

@@ -30,13 +30,16 @@ struct HostBackupTests {
             let bytes = try #require(FileManager.default.contents(atPath: file))
             #expect(bytes.count > secret.count && bytes.range(of: Data("customer".utf8)) == nil)
 
+            for host in [b, spare] {
+                for path in [file, right[1], wrong[1]] { try await host.receive(path) }
+            }
             #expect(try await refusal(spare, ["restore", file] + wrong).contains("doesn't open"))
             #expect(
                 try await refusal(spare, ["restore", file] + right).contains("still runs, at 10.79.0.1:7400"))
             #expect(try await refusal(b, ["restore", file] + right).contains("mesh is in use here"))
             await a.stopHard()
             // Without its last piece, which is empty.
-            try bytes.dropLast(20).write(to: URL(filePath: file + ".short"))
+            try bytes.dropLast(20).write(to: URL(filePath: spare.outside(file + ".short")))
             #expect(try await refusal(spare, ["restore", file + ".short"] + right).contains("cut short"))
             #expect(!FileManager.default.fileExists(atPath: spare.mesh.state + "/trust"))
 
@@ -92,9 +95,10 @@ struct HostBackupTests {
                 return backup.isSuccess && backup.error.isEmpty
             }
             _ = try await ledger.end()
+            for path in [file, words[2]] { try await spare.receive(path) }
             try await spare.does(["hosts", "restore"] + words)
             try await spare.does(["volume", "backup", "data", file + ".tar"])
-            #expect(try await Ledger.rows(inBackup: file + ".tar", spare.mesh) >= acknowledged)
+            #expect(try await Ledger.rows(inBackup: spare.outside(file + ".tar"), spare.mesh) >= acknowledged)
             await spare.stopHard()
         }
     }

@@ -9,10 +9,14 @@ struct HostGatewayTests {
     private static let archive = ReleasedTests.release + "/../d400dae/bin.tar.xz"
 
     /// A workload that names each client, and then echoes.
+    private let share: String
+
+    init() throws { share = try NetworkShare.directory() }
+
     private func echo(_ name: String, on host: Host, at address: String = "0.0.0.0", _ lines: String...)
         throws -> String
     {
-        let server = try host.mesh.write(GatewayTests.server, to: "server.py")
+        let server = try host.mesh.write(GatewayTests.server, to: share + "/server.py")
         return try host.config(
             name, (["command: [python3, \(server), \(address)]"] + lines).joined(separator: "\n"))
     }
@@ -138,7 +142,7 @@ struct HostGatewayTests {
                 "sh", "-c", "mkdir \"$1\" && tar -xf \"$2\" -C \"$1\"", "sh", old, Self.archive,
             ])
             let code = try await a.type("invite", "--may-run", "*/*", in: old).split(separator: "\n").last
-            try await b.type("join", "--host", "b", String(code ?? ""), in: old)
+            try await b.type("join", "--host", "b", String(code ?? ""), in: b.receive(old))
             let first = try echo("first", on: a, "publish: [\"80:7000\"]")
             try await a.type("apply", first, in: old)
             func answers(_ port: Int) async throws {

@@ -34,7 +34,7 @@ struct Internet {
         try Skip.unlessInstalled("ip", "nft", "curl", "python3", "sysctl")
         await Slots.shared.enter()
         do {
-            var internet = Internet(bridge: try await LocalNetwork.host("bridge", root))
+            var internet = Internet(bridge: try await Host("bridge", root))
             do {
                 try await internet.build(names, root)
                 try await body(&internet)
@@ -57,7 +57,7 @@ struct Internet {
         try await bridge.ip("-n", bridge.network, "link", "add", "br0", "type", "bridge")
         try await bridge.ip("-n", bridge.network, "link", "set", "br0", "up")
         for name in ["root"] + names {
-            let host = try await LocalNetwork.host(name, root)
+            let host = try await Host(name, root)
             hosts.append(host)
             switch Access.named(name) {
             case .isPublic: try await connect(host)
@@ -66,7 +66,7 @@ struct Internet {
                 try await host.filter(
                     "chain in { type filter hook input priority 0; iifname eth0 ct state new drop; }")
             case .keepsPorts, .changesPorts:
-                let router = try await LocalNetwork.host("\(name)-router", root)
+                let router = try await Host("\(name)-router", root)
                 routers.append(router)
                 try await route(host, by: router)
             }
@@ -113,7 +113,7 @@ struct Internet {
 
     /// Nodes of BitTorrent's hash table by libtorrent, in a network namespace of their own; the first is 203.0.113.100:6881.
     mutating func strangers(_ count: Int) async throws -> Running {
-        let host = try await LocalNetwork.host("strangers", hosts[0].mesh.person)
+        let host = try await Host("strangers", hosts[0].mesh.person)
         routers.append(host)
         try await connect(host)
         for number in 100..<100 + count {
@@ -132,7 +132,7 @@ struct Internet {
         guard let index = routers.firstIndex(where: { $0.name == "\(host.name)-router" }) else { return }
         let (old, root) = (routers.remove(at: index), host.mesh.person)
         await old.end()
-        let router = try await LocalNetwork.host("\(host.name)-router", root)
+        let router = try await Host("\(host.name)-router", root)
         routers.append(router)
         try await route(host, by: router)
     }

@@ -90,13 +90,6 @@ struct LastReleaseTests {
         }
     }
 
-    /// Each file takes the place of the former one at once, as a package's does.
-    private func install(_ folder: String, on host: Host, names: [String] = Executables.names) async throws {
-        let script =
-            "from=$1 to=$2; shift 2; for name; do cp $from/$name $to/new && mv $to/new $to/$name || exit; done"
-        try await host.succeed(["sh", "-c", script, "sh", folder, host.mesh.bin] + names)
-    }
-
     private func instances(_ host: Host) async throws -> [JSON] {
         try JSON(parsing: try await host.mesh("status", "--json").output)["instances"].list
             .filter { $0["workload"].text?.hasPrefix("default/") == true }
@@ -108,7 +101,7 @@ struct LastReleaseTests {
         try await LocalNetwork.with("a") { hosts in
             let a = hosts[0]
             let old = try await unpack("bin.tar.xz", in: a.mesh)
-            try await install(old, on: a)
+            try await a.install(old)
             let web = try a.config(
                 "web", "command: [busybox, httpd, -f, -p, '8080', -h, /etc]", "serves: [8080]",
                 "accepts: [client]", "stop-signal: SIGKILL")
@@ -124,7 +117,7 @@ struct LastReleaseTests {
             }
             try await call()
             for folder in [try Executables.folder.get(), old] {
-                try await install(folder, on: a, names: ["mesh-sidecar"])
+                try await a.install(folder, names: ["mesh-sidecar"])
                 let former = try #require(try await sidecar())
                 kill(pid_t(former), SIGKILL)
                 try await eventually("the sidecar of \(folder)", within: .seconds(60)) {
@@ -145,8 +138,8 @@ struct LastReleaseTests {
             let old = try await unpack("bin.tar.xz", in: a.mesh)
             let layout = try await ImageMaker(mesh: a.mesh).make("small", ["busybox"])
             for host in hosts {
-                try await install(old, on: host)
-                try await host.type("image", "import", layout, "small")
+                try await host.install(old)
+                try await host.type("image", "import", host.receive(layout), "small")
             }
             #expect(try await a.type("--version") == "0.1.0\n" && version != "0.1.0")
             try await b.type("join", "--host", "b", try await a.invite("--may-run", "*/*"))
@@ -187,12 +180,7 @@ struct LastReleaseTests {
 
             for (host, versions) in [(a, [version, "0.1.0"]), (b, [version, version])] {
                 let programs = Set(try await instances(host).map { $0["workload_pid"].number })
-                try await install(new, on: host)
-                let done = try await host.start(
-                    ["mesh", "upgrade", "--local", "--ready-within", "60"], as: "upgrade"
-                )
-                .outcome(within: .seconds(300))
-                try #require(done.isSuccess, "\(done)")
+                try await host.upgrade()
                 let after = try await instances(host)
                 #expect(!after.isEmpty && Set(after.map { $0["workload_pid"].number }) == programs)
                 #expect(

@@ -20,17 +20,14 @@ struct LedgerHosts {
     let hosts: [Host]
     /// The folder in which the service acknowledges rows.
     let out: String
-    private let user: Person
-    /// The first host has the machine's name.
-    private(set) var firstName = ""
 
     /// Starts the service on the first host.
     ///
     /// - Parameter settings: of the service's `x-mesh`.
     init(_ hosts: [Host], settings: String) async throws {
-        (self.hosts, user) = (hosts, try await Setting(.veth, .ordinary).orSkip())
+        self.hosts = hosts
         let first = hosts[0]
-        out = first.mesh.makeFolder("out")
+        out = try NetworkShare.directory()
         let image = try await Ledger.image(first.mesh)
         try first.mesh.write(Self.program, to: out + "/program")
         try first.mesh.write(
@@ -47,24 +44,14 @@ struct LedgerHosts {
             volumes: {data: {}}
 
             """, to: "compose.yaml")
-        chmod(out, 0o777)
-        for host in hosts {
-            let (folder, owner) = (host.mesh.folder, "\(user.uid):\(user.gid)")
-            try await host.succeed(["chown", owner, folder])
-            try await host.succeed(["chown", "-R", owner, host.mesh.work, folder + "/home"])
-        }
+        try await first.succeed(["chmod", "-R", "a+rX", image])
         try await type(first, "image", "import", image, "ledger")
         try await type(first, "apply", "--invite", "1", "compose.yaml")
-        let known = try JSON(parsing: try await type(first, "hosts", "--json")).list
-        firstName = try #require(known.first { $0["own"].isTrue }?["host"].text)
         try await grows()
     }
 
-    func name(of host: Host) -> String { host.name == hosts[0].name ? firstName : host.name }
-
     func start(_ host: Host, _ words: [String]) throws -> Running {
-        let become = ["setpriv", "--reuid", user.name, "--regid", "\(user.gid)", "--init-groups"]
-        return try host.start(become + ["mesh"] + words, as: words[0])
+        try host.start(["mesh"] + words, as: words[0])
     }
 
     func outcome(_ host: Host, _ words: String...) async throws -> Outcome {
@@ -89,7 +76,7 @@ struct LedgerHosts {
     func hears(_ other: Host, on host: Host) async throws {
         try await eventually("\(host.name) to hear \(other.name)", within: Self.slow) {
             let lines = try await outcome(host, "why", "bank/ledger").output.split(separator: "\n")
-            let line = lines.first { $0.hasPrefix("bank/ledger: \(name(of: other)) ") }
+            let line = lines.first { $0.hasPrefix("bank/ledger: \(other.name) ") }
             return line?.hasSuffix("doesn't answer") == false
         }
     }
@@ -116,9 +103,5 @@ struct LedgerHosts {
         try await eventually("more rows", within: Self.slow) {
             Ledger.acknowledged(in: out).count > count + 1
         }
-    }
-
-    func link(_ host: Host, _ state: String) async throws {
-        try await host.ip("-n", host.network, "link", "set", "eth0", state)
     }
 }

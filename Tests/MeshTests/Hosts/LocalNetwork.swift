@@ -1,4 +1,4 @@
-// Fresh hosts in one local network: network namespaces on a bridge, which has a namespace of its own.
+// Fresh hosts in one local network: their networks meet on a bridge, which has a namespace of its own.
 
 import Foundation
 import Glibc
@@ -10,23 +10,30 @@ struct LocalNetwork {
     private let bridge: Host
 
     /// None of them is in a trust domain.
-    static func with(_ names: String..., body: ([Host]) async throws -> Void) async throws {
-        try await with(names, body: body)
+    ///
+    /// - Parameter starter: types the commands on all of them.
+    static func with(
+        _ names: String..., as starter: Starter = .root, body: ([Host]) async throws -> Void
+    ) async throws {
+        try await with(names, as: starter, body: body)
     }
 
-    static func with(_ names: [String], body: ([Host]) async throws -> Void) async throws {
+    static func with(_ names: [String], as starter: Starter = .root, body: ([Host]) async throws -> Void)
+        async throws
+    {
         guard geteuid() == 0, let root = Person(uid: 0) else {
             try Skip.now("network namespaces that a bridge joins need root")
         }
         try Skip.unlessInstalled("ip", "curl", "python3")
+        let person = try await Setting(.veth, starter).orSkip()
         await Slots.shared.enter()
         do {
-            var network = LocalNetwork(bridge: try await LocalNetwork.host("bridge", root))
+            var network = LocalNetwork(bridge: try await Host("bridge", root))
             do {
                 try await network.bridge.ip(
                     "-n", network.bridge.network, "link", "add", "br0", "type", "bridge")
                 try await network.bridge.ip("-n", network.bridge.network, "link", "set", "br0", "up")
-                for name in names { try await network.add(name, root) }
+                for name in names { try await network.add(name, root, for: person) }
                 try await body(network.hosts)
             } catch {
                 for host in network.hosts { host.tell() }
@@ -43,17 +50,8 @@ struct LocalNetwork {
 
     private init(bridge: Host) { self.bridge = bridge }
 
-    static func host(_ name: String, _ root: Person) async throws -> Host {
-        let mesh = try Mesh(person: root, datapath: .veth)
-        let host = Host(
-            name: name, network: mesh.folder.split(separator: "/").last! + "-\(name)", mesh: mesh)
-        try await host.ip("netns", "add", host.network)
-        try await host.ip("-n", host.network, "link", "set", "lo", "up")
-        return host
-    }
-
-    private mutating func add(_ name: String, _ root: Person) async throws {
-        let host = try await LocalNetwork.host(name, root)
+    private mutating func add(_ name: String, _ root: Person, for person: Person) async throws {
+        let host = try await Host(name, root).operated(by: person)
         hosts.append(host)
         // Hosts run `mesh` in workloads, and such a launch fails if another test links the file just then.
         let command = host.mesh.bin + "/mesh"
@@ -85,15 +83,12 @@ extension Host {
 
     /// Runs one of mesh's commands on this host, to its end.
     func mesh(_ words: String..., environment: [String: String] = [:]) async throws -> Outcome {
-        try await mesh.start(
-            ["ip", "netns", "exec", network, "mesh"] + words, as: words[0], environment: environment
-        ).outcome()
+        try await start(["mesh"] + words, as: words[0], environment: environment).outcome()
     }
 
     /// The code of an invitation, made here.
     func invite(_ options: String...) async throws -> String {
-        let words = ["ip", "netns", "exec", network, "mesh", "invite"] + options
-        let outcome = try await mesh.start(words, as: "invite").outcome()
+        let outcome = try await start(["mesh", "invite"] + options, as: "invite").outcome()
         try #require(outcome.isSuccess, "\(outcome)")
         return try #require(outcome.line.split(separator: "\n").last.map(String.init))
     }

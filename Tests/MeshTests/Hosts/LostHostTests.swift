@@ -18,7 +18,7 @@ struct LostHostTests {
     }
 
     private func sleeper(_ host: Host, _ name: String, _ lines: String...) throws -> String {
-        try host.mesh.write(
+        try host.write(
             "mesh: 1\nworkload: \(name)\ncommand: [sleep, infinity]\n" + lines.map { $0 + "\n" }.joined(),
             to: name + ".yaml")
     }
@@ -63,15 +63,15 @@ struct LostHostTests {
             }
             #expect(try await places("db", hosts[0]) == [place])
             // What the domain doesn't have is kept here alone, as before.
-            let alone = try await succeed(hosts[2], "apply", hosts[2].mesh.work + "/other.yaml")
+            let alone = try await succeed(hosts[2], "apply", "/srv/other.yaml")
             #expect(alone == "default/other: runs\n")
 
-            let removed = try await hosts[1].mesh("rm", hosts[1].mesh.work + "/early.yaml")
+            let removed = try await hosts[1].mesh("rm", "/srv/early.yaml")
             #expect(removed.isSuccess && removed.output == "default/early: is removed\n", "\(removed)")
             #expect(removed.error.contains("default/early goes on where the domain runs it"), "\(removed)")
             try await eventually("one of the domain") { try await places("early", hosts[0]).count == 1 }
             // A file stands for all that the domain runs of it, too.
-            let file = hosts[0].mesh.work + "/db.yaml"
+            let file = "/srv/db.yaml"
             #expect(try await succeed(hosts[0], "rm", file) == "default/db: is removed\n")
         }
     }
@@ -81,7 +81,9 @@ struct LostHostTests {
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, b) = (hosts[0], hosts[1])
             let layout = try await ImageMaker(mesh: a.mesh).make("small", ["sleep"])
-            for host in hosts { _ = try await succeed(host, "image", "import", layout, "small") }
+            for host in hosts {
+                _ = try await succeed(host, "image", "import", host.receive(layout), "small")
+            }
             try await join(a, b)
             func file(_ name: String, _ lines: String...) throws -> String {
                 let all = ["image: small", "volumes: [\"\(name):/data\"]"] + lines
@@ -92,13 +94,13 @@ struct LostHostTests {
             _ = try await succeed(a, "stop", "old")
             let tar = a.mesh.work + "/old.tar"
             _ = try await succeed(a, "volume", "backup", "default/old", tar)
-            _ = try await succeed(b, "volume", "restore", "default/old", tar)
+            _ = try await succeed(b, "volume", "restore", "default/old", b.receive(tar))
             for name in ["old", "lone"] {
                 let there = try await succeed(a, "apply", try file(name, "hosts: [b]"))
                 #expect(there.hasSuffix("runs on b\n"), "\(there)")
                 #expect(try await succeed(a, "apply", try file(name)).hasSuffix("runs on b\n"))
             }
-            try await b.ip("-n", b.network, "link", "set", "eth0", "down")
+            try await b.cutOff()
             await b.kill()
 
             try await eventually("the missing data to be told") {

@@ -68,9 +68,9 @@ struct ManagerTests {
             _ = try await web.end()
 
             // A copy of the lost host's root certifies no policy key for d, and b's root does.
-            let stolen = try await d.mesh("trust", "policy-key", "--root", a.mesh.state + "/trust")
+            let stolen = try await d.mesh("trust", "policy-key", "--root", d.receive(a.mesh.state + "/trust"))
             #expect(!stolen.isSuccess && stolen.error.contains("isn't a root"), "\(stolen)")
-            try await d.does(["trust", "policy-key", "--root", b.mesh.state + "/trust"])
+            try await d.does(["trust", "policy-key", "--root", d.receive(b.mesh.state + "/trust")])
             try await d.does(["unlock", "w9"])
         }
     }
@@ -165,11 +165,11 @@ struct ManagerTests {
             let (a, b) = (hosts[0], hosts[1])
             try await b.does(["join", "--host", "b", try await a.invite("--managers")])
             let first = try await a.ownName()
-            try await a.ip("-n", a.network, "link", "set", "eth0", "down")
+            try await a.cutOff()
             for (host, other) in [(a, "b"), (b, first)] {
                 #expect(try await host.does(["hosts", "remove", other]).contains("mesh join --leave"))
             }
-            try await a.ip("-n", a.network, "link", "set", "eth0", "up")
+            try await a.reconnect()
             for host in hosts { try await host.does(["lock", "w1", "--ttl", "5m"]) }
             try await a.does(["join", "--leave", "--host", "a", try await b.invite("--managers")])
             try await eventually("both to be managers") { try await b.managers() == ["a", "b"] }
@@ -183,7 +183,7 @@ struct ManagerTests {
             try await found(hosts)
             try await a.does(["apply", try a.sleeper("w2", "hosts: [c]")])
             try await eventually("w2 to be known on b") { try await b.places("w2") == ["c"] }
-            try await a.ip("-n", a.network, "link", "set", "eth0", "down")
+            try await a.cutOff()
             try await c.does(["lock", "by-c", "--ttl", "1h"])
             try await eventually("the lock on b") { try await b.locks() == ["default/by-c"] }
             // More policies than the removal takes, and each replaces that of c.
@@ -192,7 +192,7 @@ struct ManagerTests {
             try await b.does(["apply", try b.sleeper("w3", "hosts: [c]"), try b.sleeper("w4", "hosts: [c]")])
             try await eventually("three locks on c") { try await c.locks().count == 3 }
             try await a.does(["hosts", "remove", "b"])
-            try await a.ip("-n", a.network, "link", "set", "eth0", "up")
+            try await a.reconnect()
 
             for host in [a, c] {
                 try await eventually("c's lock alone on \(host.name)", within: .seconds(90)) {
@@ -254,6 +254,7 @@ struct ManagerTests {
     private func foundByRelease(_ hosts: [Host]) async throws -> String {
         let folder = hosts[0].mesh.makeFolder("released")
         try await hosts[0].succeed(["tar", "-xf", Self.release, "-C", folder])
+        for host in hosts { try await host.receive(folder) }
         func old(_ host: Host, _ words: String...) async throws -> String {
             let outcome = try await host.start([folder + "/mesh"] + words, as: words[0]).outcome()
             try #require(outcome.isSuccess, "\(outcome)")
@@ -271,7 +272,7 @@ struct ManagerTests {
         await host.stopHard()
         let environment = ["MESH_TAKEOVER_SECONDS": "4"]
         _ = try host.mesh.start(
-            ["ip", "netns", "exec", host.network, "mesh-node"], as: "node", environment: environment)
+            host.entry + ["mesh-node"], as: "node", environment: environment)
         try await eventually("the node of \(host.name)") {
             try await host.node() != nil
         }
@@ -300,7 +301,7 @@ struct ManagerTests {
                 try await b.mesh("hosts", "remove", first, environment: ["MESH_TAKEOVER_SECONDS": "4"])
                     .isSuccess
             }
-            try await c.succeed(["ip", "netns", "exec", c.network, "mesh-runner", "--detach"])
+            try await c.boot()
             try await isOperated(c, by: b)
         }
     }
@@ -317,7 +318,7 @@ struct ManagerTests {
             try await eventually("b to meet c") { try await b.node()?["neighbours"].number ?? 0 > 0 }
             try await b.isRefused(naming: "mesh hosts remove \(first) --take-over")
             for host in [b, c] {
-                try await host.succeed(["ip", "netns", "exec", host.network, "mesh-runner", "--detach"])
+                try await host.boot()
             }
             // After the takeover they would hold different policies, and exchange no order until c has accepted b.
             for host in [b, c] {
@@ -364,10 +365,11 @@ struct ManagerTests {
             let code = try await a.invite("--managers", "--hosts", "2")
             try await b.does(["join", "--host", "b", code])
             _ = try await old(c, "join", "--host", "c", code)
-            let (request, grant) = (d.mesh.work + "/request", d.mesh.work + "/grant")
+            let (request, grant) = (d.mesh.work + "/request", a.mesh.work + "/grant")
             _ = try await old(d, "trust", "request", "--host", "d", "--out", request)
+            try await a.receive(request)
             try await a.does(["trust", "sign", request, "--root", a.mesh.state + "/trust", "--out", grant])
-            _ = try await old(d, "trust", "install", grant)
+            _ = try await old(d, "trust", "install", d.receive(grant))
             try d.meet("listen: [\"10.79.0.4:7400\"]\nseeds: [\"10.79.0.2:7400\"]\n")
 
             let server = try b.launch(

@@ -129,10 +129,10 @@ struct OneControllerTests {
             #expect(try await b.type("logs", "web") == "one\nno config\none\n")
             #expect(try await a.mesh("ps").output.contains("the former version is back"))
 
-            try await a.ip("-n", a.network, "link", "set", "eth0", "down")
+            try await a.cutOff()
             _ = try await a.mesh("apply", try file(a, "echo of a; exec sleep infinity"))
             try await b.type("apply", try file(b, "echo of b; exec sleep infinity"))
-            try await a.ip("-n", a.network, "link", "set", "eth0", "up")
+            try await a.reconnect()
             for host in hosts {
                 try await eventually("\(host.name) to be told", within: .seconds(90)) {
                     try await host.mesh("ps").output.contains(
@@ -149,9 +149,10 @@ struct OneControllerTests {
             let (a, b) = (hosts[0], hosts[1])
             // As systemd has it while the host goes down.
             try a.mesh.write("#!/bin/sh\necho stopping\n", to: a.mesh.bin + "/systemctl", mode: 0o755)
+            let runs = try NetworkShare.directory() + "/runs"
             let file = try a.config(
                 "web",
-                "command: [sh, -c, \"echo start >>runs; trap 'echo end >>runs; exit' TERM; sleep infinity & wait\"]"
+                "command: [sh, -c, \"echo start >>\(runs); trap 'echo end >>\(runs); exit' TERM; sleep infinity & wait\"]"
             )
             #expect(try await a.mesh("apply", file, environment: ["INVOCATION_ID": "1"]).isSuccess)
             try await b.type("join", "--host", "b", try await a.invite("--may-run", "*/*"))
@@ -163,7 +164,7 @@ struct OneControllerTests {
             kill(runner, SIGTERM)
             try await eventually("the runner's end", within: .seconds(60)) { !Processes.isAlive(Int(runner)) }
             #expect(
-                try String(contentsOfFile: a.mesh.work + "/runs", encoding: .utf8) == "start\nstart\nend\n")
+                try String(contentsOfFile: runs, encoding: .utf8) == "start\nstart\nend\n")
             try await eventually("the host to be open again") {
                 _ = try await a.rows()
                 return try await b.type("why", "web").contains("could run it")

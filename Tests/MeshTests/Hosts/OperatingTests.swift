@@ -17,7 +17,7 @@ struct OperatingTests {
     private func file(_ host: Host, _ name: String, _ lines: String...) throws -> String {
         let text = (["mesh: 1", "workload: \(name)", "command: [sleep, infinity]"] + lines).joined(
             separator: "\n")
-        return try host.mesh.write(text + "\n", to: "\(name).yaml")
+        return try host.write(text + "\n", to: "\(name).yaml")
     }
 
     /// What runs and where, with the processes: another one after each start.
@@ -49,7 +49,7 @@ struct OperatingTests {
                 ["drain", "b"], ["uncordon", "b"], ["hosts", "remove", try #require(first)], ["stop", "w2"],
             ] {
                 let outcome = try await b.mesh.start(
-                    ["ip", "netns", "exec", b.network, "mesh"] + words, as: words[0]
+                    b.entry + ["mesh"] + words, as: words[0]
                 ).outcome()
                 #expect(outcome.isSuccess, "\(words): \(outcome)")
             }
@@ -116,11 +116,11 @@ struct OperatingTests {
             let (a, b) = (hosts[0], hosts[1])
             try await join(hosts)
             let unknown = "--even-if-unknown"
-            try await a.ip("-n", a.network, "link", "set", "eth0", "down")
+            try await a.cutOff()
             #expect(try await a.mesh("lock", "w1", "--ttl", "5m").isSuccess)
             #expect(try await a.mesh("identity", "revoke", "default/bad-a", unknown).isSuccess)
             #expect(try await b.mesh("lock", "w2", "--ttl", "5m").isSuccess)
-            try await a.ip("-n", a.network, "link", "set", "eth0", "up")
+            try await a.reconnect()
             for host in hosts {
                 try await eventually("both locks on \(host.name): \(host.nodeLog)", within: .seconds(60)) {
                     try await host.locks() == ["default/w1", "default/w2"]
@@ -142,22 +142,23 @@ struct OperatingTests {
             #expect(try await b.mesh("lock", "w9", "--ttl", "1h").isSuccess)
             func succeed(_ host: Host, _ words: String...) async throws {
                 let outcome = try await host.mesh.start(
-                    ["ip", "netns", "exec", host.network, "mesh"] + words, as: "mesh"
+                    host.entry + ["mesh"] + words, as: "mesh"
                 ).outcome()
                 #expect(outcome.isSuccess, "\(words): \(outcome)")
             }
             let (root, folder) = (a.mesh.state + "/trust", a.mesh.folder)
             func carryBundle(_ name: String) async throws {
                 try FileManager.default.copyItem(atPath: root + "/bundle", toPath: "\(folder)/\(name)")
-                try await succeed(b, "trust", "install", "\(folder)/\(name)")
+                try await succeed(b, "trust", "install", b.receive("\(folder)/\(name)"))
             }
             try await succeed(a, "trust", "rotate", "add")
             try await carryBundle("bundle-2")
             try await succeed(a, "trust", "rotate", "sign")
-            try await succeed(b, "trust", "request", "--host", "b", "--out", folder + "/request")
+            try await succeed(b, "trust", "request", "--host", "b", "--out", b.mesh.work + "/request")
             try await succeed(
-                a, "trust", "sign", folder + "/request", "--root", root, "--out", folder + "/grant")
-            try await succeed(b, "trust", "install", folder + "/grant")
+                a, "trust", "sign", a.receive(b.mesh.work + "/request"), "--root", root, "--out",
+                folder + "/grant")
+            try await succeed(b, "trust", "install", b.receive(folder + "/grant"))
             try await succeed(a, "trust", "rotate", "remove")
             try await carryBundle("bundle-3")
             #expect(try await placed(a)["default/w1"] == "b")

@@ -16,7 +16,7 @@ struct PlacementTests {
 
     /// A page that says on which host it is served, since each has a folder of its own.
     private func page(_ host: Host, _ lines: String...) throws -> String {
-        try host.mesh.write(
+        try host.write(
             """
             mesh: 1
             workload: page
@@ -58,7 +58,7 @@ struct PlacementTests {
             let place = try #require(try await places(hosts[1]).first)
             let dead = try #require(names.firstIndex(of: place))
             let other = (dead + 1) % 3
-            try await hosts[dead].ip("-n", hosts[dead].network, "link", "set", "eth0", "down")
+            try await hosts[dead].cutOff()
             await hosts[dead].kill()
             // How soon that is, Tests/Benchmarks/placement measures.
             try await eventually("another answer") { try await answers(hosts[other], other + 1) }
@@ -101,7 +101,7 @@ struct PlacementTests {
     func address() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             try await join(hosts)
-            let file = try hosts[0].mesh.write(
+            let file = try hosts[0].write(
                 """
                 mesh: 1
                 workload: page
@@ -132,11 +132,11 @@ struct PlacementTests {
         try await LocalNetwork.with("a", "b") { hosts in
             let layout = try await ImageMaker(mesh: hosts[0].mesh).make("small", ["sleep"])
             for host in hosts {
-                let taken = try await host.mesh("image", "import", layout, "small")
+                let taken = try await host.mesh("image", "import", host.receive(layout), "small")
                 #expect(taken.isSuccess, "\(taken)")
             }
             try await join(hosts)
-            let file = try hosts[0].mesh.write(
+            let file = try hosts[0].write(
                 """
                 mesh: 1
                 workload: page

@@ -184,6 +184,7 @@ struct ReleasedTests {
             let (a, b, c) = (hosts[0], hosts[1], hosts[2])
             let old = a.mesh.folder + "/released"
             try unpack("bin.tar.xz", in: a.mesh, at: old)
+            for host in hosts { try await host.receive(old) }
             func launch(_ host: Host, _ name: String, _ options: [String], _ command: [String]) throws
                 -> Running
             {

@@ -51,15 +51,19 @@ struct SealedOrderTests {
         return Set(outcome.output.split(separator: "\n").map(String.init))
     }
 
-    /// It notes its secret in a file of the host that applies it.
+    private let share: String
+
+    init() throws { share = try NetworkShare.directory() }
+
+    /// It notes its secret in a file of the share.
     private func file(_ name: String, _ secret: String, on host: Host, _ lines: String...) throws -> String {
-        let command = "command: [sh, -c, 'echo $TOKEN >>\(host.mesh.work)/\(name).seen; exec sleep infinity']"
+        let command = "command: [sh, -c, 'echo $TOKEN >>\(share)/\(name).seen; exec sleep infinity']"
         return try host.config(
             name, ([command, "environment: [TOKEN=\(secret)]"] + lines).joined(separator: "\n"))
     }
 
-    private func seen(_ name: String, on host: Host) -> [Substring] {
-        ((try? String(contentsOfFile: "\(host.mesh.work)/\(name).seen", encoding: .utf8)) ?? "").split(
+    private func seen(_ name: String) -> [Substring] {
+        ((try? String(contentsOfFile: "\(share)/\(name).seen", encoding: .utf8)) ?? "").split(
             separator: "\n")
     }
 
@@ -83,7 +87,8 @@ struct SealedOrderTests {
             let bad = try a.config("bad", "command: [sh, -c, 'echo \(secrets[3]); exit 1']", "hosts: [b]")
             let failure = try await a.mesh("apply", bad)
             #expect((failure.output + failure.error).contains(secrets[3]), "\(failure)")
-            #expect(try await b.does(["apply", db]).contains("nothing changed"))
+            #expect(
+                try await b.does(["apply", try file("db", secrets[0], on: b)]).contains("nothing changed"))
             for words in [["ps", "--wide"], ["history"], ["why", "bad"], ["check"]] {
                 _ = try await g.start(["mesh"] + words, as: words[0]).outcome()
             }
@@ -93,7 +98,7 @@ struct SealedOrderTests {
                 "memory/mesh-runner", "memory/mesh-sidecar", "disk/state/orders/domain/order:run+guest+own",
             ]
             #expect(controls.allSatisfy { found.contains("guest-hush " + $0) }, "\(found.sorted())")
-            #expect(seen("db", on: a) == ["first-hush"])
+            #expect(seen("db") == ["first-hush"])
             try await a.does(["rm", "bad"])
 
             // The host that has signed all of it is gone before c comes.
@@ -101,12 +106,12 @@ struct SealedOrderTests {
             _ = try await a.mesh("apply", try file("each", secrets[1], on: a, "hosts: [c]"))
             await a.stopHard()
             try await c.does(["join", "--host", "c", try await b.invite("--may-run", "*")])
-            try await eventually("each to run on c") { seen("each", on: a) == ["second-hush"] }
+            try await eventually("each to run on c") { seen("each") == ["second-hush"] }
             try await b.does(["hosts", "remove", first])
-            try await eventually("db to run again") { seen("db", on: a).count == 2 }
-            try await b.does(["apply", try file("each", secrets[2], on: a, "hosts: [c]")])
+            try await eventually("db to run again") { seen("db").count == 2 }
+            try await b.does(["apply", try file("each", secrets[2], on: b, "hosts: [c]")])
             try await b.does(["rollback", "each"])
-            #expect(seen("each", on: a) == ["second-hush", "third-hush", "second-hush"])
+            #expect(seen("each") == ["second-hush", "third-hush", "second-hush"])
             try await eventually("each to be known on g") { try await g.places("each") == ["c"] }
             #expect(try await finds(of: secrets, on: g, by: a) == [])
 
@@ -150,7 +155,7 @@ struct SealedOrderTests {
 
             _ = try await a.mesh("apply", try file("late", "second-hush", on: a, "hosts: [b]"))
             try await joinAsReleased(b, "*")
-            try await eventually("late to run on b") { seen("late", on: a) == ["second-hush"] }
+            try await eventually("late to run on b") { seen("late") == ["second-hush"] }
             #expect(try await check().contains("b runs an earlier release"))
 
             let installed = b.mesh.folder + "/old-bin"
@@ -162,7 +167,7 @@ struct SealedOrderTests {
             try await g.does(["join", "--host", "g", try await a.invite("--may-run", "guest/*")])
             try await eventually("late to be known on g") { try await g.places("late") == ["b"] }
             #expect(try await finds(of: ["first-hush", "second-hush"], on: g, by: a) == [])
-            #expect(seen("late", on: a).count == 1 && seen("db", on: a).count == 2)
+            #expect(seen("late").count == 1 && seen("db").count == 2)
         }
     }
 }

@@ -10,7 +10,7 @@ struct TakeoverTests {
 
     @Test("with a witness another host takes over from a frozen home, whose programs the kernel has ended")
     func takeover() async throws {
-        try await LocalNetwork.with("a", "b", "witness") { hosts in
+        try await LocalNetwork.with("a", "b", "witness", as: .ordinary) { hosts in
             let bank = try await LedgerHosts(hosts, settings: "takeover: yes")
             let (a, b, witness) = (hosts[0], hosts[1], hosts[2])
             try await bank.join(b)
@@ -30,7 +30,7 @@ struct TakeoverTests {
             try await bank.grows()
 
             // The program goes on, and no process of mesh's is left to stop it.
-            try await bank.link(a, "down")
+            try await a.cutOff()
             let frozen = await a.processes().filter { process in
                 (try? String(contentsOfFile: "/proc/\(process)/comm", encoding: .utf8))?.hasPrefix("mesh")
                     == true
@@ -43,7 +43,7 @@ struct TakeoverTests {
             try await bank.grows()
             let numbers = Ledger.acknowledged(in: bank.out)
             #expect(zip(numbers, numbers.dropFirst()).allSatisfy { $0 < $1 || $1 > copied }, "\(numbers)")
-            let told = "b took over from \(bank.firstName) "
+            let told = "b took over from a "
             try await eventually("the age to be told") {
                 try await bank.type(witness, "volume", "list").contains(told)
             }
@@ -56,7 +56,7 @@ struct TakeoverTests {
             }
             #expect(try await bank.outcome(a, "restart", "bank/ledger").error.contains("has no lease"))
             let before = bank.runs.count
-            try await bank.link(a, "up")
+            try await a.reconnect()
             try await eventually("the former data to be kept aside", within: Self.slow) {
                 try FileManager.default.contentsOfDirectory(atPath: bank.folder(on: a)).contains {
                     $0.hasPrefix("data@")
@@ -73,7 +73,7 @@ struct TakeoverTests {
         "a move whose command is killed or cut off while the service is stopped leaves it running at its home"
     )
     func brokenMove() async throws {
-        try await LocalNetwork.with("a", "b") { hosts in
+        try await LocalNetwork.with("a", "b", as: .ordinary) { hosts in
             let bank = try await LedgerHosts(hosts, settings: "copies: 1")
             let (a, b) = (hosts[0], hosts[1])
             try await bank.join(b)
@@ -85,14 +85,14 @@ struct TakeoverTests {
                 try await eventually("the stop", within: Self.slow) {
                     access(bank.out + "/ending", F_OK) == 0
                 }
-                if isCut { try await bank.link(b, "down") } else { kill(move.process.pid, SIGKILL) }
+                if isCut { try await b.cutOff() } else { kill(move.process.pid, SIGKILL) }
                 let outcome = try await move.outcome(within: Self.slow)
                 unlink(bank.out + "/hold")
                 try await bank.grows()
                 #expect(
-                    !isCut || outcome.error.contains("stays on \(bank.firstName): it doesn't answer"),
+                    !isCut || outcome.error.contains("stays on a: it doesn't answer"),
                     "\(outcome)")
-                #expect(try await bank.volume(on: a)["host"].text == bank.firstName)
+                #expect(try await bank.volume(on: a)["host"].text == "a")
             }
             let numbers = Ledger.acknowledged(in: bank.out)
             #expect(zip(numbers, numbers.dropFirst()).allSatisfy { $0 < $1 }, "\(numbers)")
@@ -107,7 +107,7 @@ struct TakeoverTests {
     @Test("a disk that fills up, and a cut, in the middle of a transfer leave the older copy whole")
     func brokenTransfers() async throws {
         try Skip.unlessInstalled("tc")
-        try await LocalNetwork.with("a", "b") { hosts in
+        try await LocalNetwork.with("a", "b", as: .ordinary) { hosts in
             let bank = try await LedgerHosts(hosts, settings: "copies: 2")
             let (a, b) = (hosts[0], hosts[1])
             let (disk, user) = (b.mesh.state + "/volumes", try #require(Person.ordinary))
@@ -146,7 +146,7 @@ struct TakeoverTests {
             try await a.succeed(rate + ["10gbit"])
             let full = try await move.outcome(within: Self.slow)
             #expect(
-                full.ending == .exited(1) && full.error.contains("stays on \(bank.firstName): b: "), "\(full)"
+                full.ending == .exited(1) && full.error.contains("stays on a: b: "), "\(full)"
             )
             #expect(full.error.contains("room"), "\(full)")
             try await eventually("the room to be given back") { try await !isUnderWay() }
@@ -156,7 +156,7 @@ struct TakeoverTests {
             try await b.succeed(["mount", "-o", "remount,size=96m", disk])
             let copy = try bank.start(a, ["volume", "copy", "data"])
             try await eventually("the next transfer", within: Self.slow, isUnderWay)
-            try await bank.link(b, "down")
+            try await b.cutOff()
             let cut = try await copy.outcome(within: Self.slow)
             #expect(
                 cut.ending == .exited(1) && cut.error.contains("1 of 2 copies are up to date: b: "), "\(cut)")

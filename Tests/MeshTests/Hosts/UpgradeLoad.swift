@@ -7,13 +7,14 @@ struct UpgradeLoad {
     static let workloads = ["web", "public", "client", "ledger"].map { "default/" + $0 }
 
     let script: String
-    private let mesh: Mesh
+    private let share: String
     private let isFull: Bool
 
     /// - Parameter isFull: 1,000 requests and 100 writes a second, in place of 20 and 10.
-    init(in mesh: Mesh, isFull: Bool) throws {
-        (self.mesh, self.isFull) = (mesh, isFull)
-        script = try mesh.write(UpgradeLoad.source, to: "load.py")
+    init(isFull: Bool) throws {
+        (share, self.isFull) = (try NetworkShare.directory(), isFull)
+        script = share + "/load.py"
+        try Data(UpgradeLoad.source.utf8).write(to: URL(filePath: script))
     }
 
     /// Whether a process runs an executable with this content.
@@ -31,19 +32,19 @@ struct UpgradeLoad {
             try host.config("public", serve, "hosts: [c]", "publish: [\"80:7000\"]"),
             try host.config(
                 "client", "hosts: [b]", "calls: [\"web:7000\"]",
-                "command: [python3, \(script), call, \(mesh.work), \"\(isFull ? 1_000 : 20)\"]"),
+                "command: [python3, \(script), call, \(share), \"\(isFull ? 1_000 : 20)\"]"),
             try host.config(
                 "ledger", "instances: each-host", "consistency: strong",
-                "command: [python3, \(script), write, \(mesh.work), \"\(isFull ? 34 : 3)\"]"),
+                "command: [python3, \(script), write, \(share), \"\(isFull ? 34 : 3)\"]"),
         ]
     }
 
     /// Of the caller and the three writers, by their files.
     private func counts() -> [String: JSON] {
         var found: [String: JSON] = [:]
-        for name in (try? FileManager.default.contentsOfDirectory(atPath: mesh.work)) ?? []
+        for name in (try? FileManager.default.contentsOfDirectory(atPath: share)) ?? []
         where name.hasSuffix(".counts") {
-            found[name] = try? JSON(parsing: String(contentsOfFile: "\(mesh.work)/\(name)", encoding: .utf8))
+            found[name] = try? JSON(parsing: String(contentsOfFile: "\(share)/\(name)", encoding: .utf8))
         }
         return found
     }
@@ -59,7 +60,7 @@ struct UpgradeLoad {
     }
 
     func check(upgrades: Int) async throws {
-        try mesh.write("", to: "stop")
+        try Data().write(to: URL(filePath: share + "/stop"))
         try await eventually("the final counts: \(counts())", within: .seconds(120)) {
             counts().values.count { $0["missing"].number != nil } == 4
         }

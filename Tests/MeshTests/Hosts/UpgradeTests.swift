@@ -164,7 +164,7 @@ struct UpgradeTests {
     func domain() async throws {
         try await LocalNetwork.with("a", "b", "c") { hosts in
             let a = hosts[0]
-            let load = try UpgradeLoad(in: a.mesh, isFull: Self.isLong)
+            let load = try UpgradeLoad(isFull: Self.isLong)
             // Hosts hear each other from the first order on.
             try await a.type("apply", try a.sleeper("idle"))
             for (host, names) in zip(hosts.dropFirst(), ["*/*", "*"]) {
@@ -178,9 +178,9 @@ struct UpgradeTests {
             let before = try await programs(hosts)
             let builds = [
                 try await build("next", changing: Executables.names, in: a.mesh),
-                try Executables.folder.get(),
+                try await a.receive(Executables.folder.get()),
             ]
-            let stranger = try await hosts[2].mesh("upgrade", builds[0], "--plan")
+            let stranger = try await hosts[2].mesh("upgrade", hosts[2].receive(builds[0]), "--plan")
             #expect(stranger.ending == .exited(1) && stranger.error.contains("operator's key"), "\(stranger)")
             try await gateway(of: hosts[1], from: a, to: builds[0], load)
 

@@ -74,7 +74,7 @@ struct ViewTests {
 
         let terminal = try Terminal()
         try terminal.resize(rows: 31, columns: 77)
-        let words = ["ip", "netns", "exec", a.network, "mesh", "exec", "-it", "web", "sh"]
+        let words = a.entry + ["mesh", "exec", "-it", "web", "sh"]
         let session = try a.mesh.start(words, as: "exec", terminal: terminal.path)
         terminal.type("stty size\n")
         try await terminal.expect("31 77")
@@ -123,7 +123,7 @@ struct ViewTests {
     private func lostHost(_ a: Host, _ b: Host) async throws {
         let following = try a.start(["mesh", "logs", "-f", "web"], as: "logs")
         try await following.says("web line 1\n")
-        try await b.ip("-n", b.network, "link", "set", "eth0", "down")
+        try await b.cutOff()
         try await eventually("b is missed") { try await a.mesh("ps").output.contains("host doesn't answer") }
         let partial = try await a.mesh("logs", "shop")
         #expect(
@@ -131,7 +131,7 @@ struct ViewTests {
                 && partial.output.contains("client line 1"), "\(partial)")
         #expect(try await a.mesh("exec", "web", "true").ending == .exited(125))
         try await eventually("the follower names it") { following.error.contains("b doesn't answer") }
-        try await b.ip("-n", b.network, "link", "set", "eth0", "up")
+        try await b.reconnect()
         let last = try await b.type("logs", "web", "--local", "-n", "1")
         try await eventually("it goes on", within: .seconds(120)) { following.output.contains(last) }
         let numbers = try await following.end().output.split(separator: "\n").compactMap {
@@ -158,10 +158,11 @@ struct ViewTests {
             let (request, grant) = (b.mesh.work + "/request", a.mesh.work + "/grant")
             try await b.type("trust", "operator-key", "--out", request)
             try await a.type(
-                "trust", "sign", request, "--root", a.mesh.state + "/trust", "--operator", "--name",
+                "trust", "sign", a.receive(request), "--root", a.mesh.state + "/trust", "--operator",
+                "--name",
                 "guest/*", "--out",
                 grant)
-            try await b.type("trust", "operator-key", "--install", grant)
+            try await b.type("trust", "operator-key", "--install", b.receive(grant))
             try await eventually("its own names") {
                 try await b.mesh("logs", "*/*").output.contains("said by page")
             }

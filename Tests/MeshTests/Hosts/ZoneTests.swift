@@ -62,7 +62,7 @@ struct ZoneTests {
             let code = try await hosts[0].invite("--may-run", "*")
             let joined = try await hosts[1].mesh("join", code)
             #expect(joined.isSuccess, "\(joined)")
-            let file = try hosts[0].mesh.write(
+            let file = try hosts[0].write(
                 "mesh: 1\nworkload: page\ncommand: [sleep, infinity]\n", to: "page.yaml")
             let applied = try await hosts[0].mesh("apply", file)
             #expect(applied.isSuccess, "\(applied)")

@@ -234,7 +234,7 @@ struct EjectTests {
                 try await eventually("the order at a") {
                     try await a.type("volume", "list").contains("shop/data")
                 }
-                let eject = ["ip", "netns", "exec", a.network, "mesh", "eject"]
+                let eject = a.entry + ["mesh", "eject"]
                 let local = try await docker.run(eject + ["--local", "--dry-run"])
                 #expect(local.output.contains("shop/data stays on b"), "\(local)")
                 let refused = try await docker.run(eject)

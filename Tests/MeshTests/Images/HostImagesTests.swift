@@ -57,8 +57,8 @@ struct HostImagesTests {
                 try await hosts[1].mesh("logs", "said").output.hasSuffix("from the next\n")
             }
             let stolen = try await hosts[1].mesh.start(
-                [
-                    "ip", "netns", "exec", hosts[1].network, "mesh-launch", "--name", "thief", "--call",
+                hosts[1].entry + [
+                    "mesh-launch", "--name", "thief", "--call",
                     "mesh/images-\(inviting):5000", "--", "curl", "-sS", "-m", "3",
                     "http://images-\(inviting).mesh.mesh:5000/blobs/\(digest.dropFirst(7))",
                 ], as: "thief"

@@ -15,7 +15,7 @@ struct ImageUpdateTests {
     }
 
     private func registry(on host: Host) -> Registry {
-        Registry(mesh: host.mesh, entry: ["ip", "netns", "exec", host.network])
+        Registry(mesh: host.mesh, entry: host.entry)
     }
 
     private func wait(for text: String, in words: String..., on host: Host) async throws {

@@ -149,7 +149,9 @@ struct ResticTests {
             try await mountSmallDisk(at: disk, on: guest)
             defer { umount2(disk, Int32(MNT_DETACH)) }
             let image = try await Ledger.image(a.mesh)
-            for host in [a, b, hosts[3]] { try await data.succeed(host, "image", "import", image, "ledger") }
+            for host in [a, b, hosts[3]] {
+                try await data.succeed(host, "image", "import", host.receive(image), "ledger")
+            }
             let applied = try await type(a, "apply", "--invite", "1", try quiet(on: a, to: "host:guest"))
             let key = try #require(printedKey(applied), "\(applied)")
             let code = try #require(
@@ -184,7 +186,7 @@ struct ResticTests {
             try await eventually("a lock", within: Self.slow) {
                 !names(repository + "/locks").allSatisfy(locks.contains)
             }
-            try await a.ip("-n", a.network, "link", "set", "eth0", "down")
+            try await a.cutOff()
             let cut = try await backup.outcome(within: Self.slow)
             #expect(
                 cut.ending == .exited(1) && cut.error.contains("guest"), "\(cut)")
@@ -199,7 +201,11 @@ struct ResticTests {
             let restored = try await type(b, "volume", "restore", "--backup", "bank/data", key: key)
             #expect(restored.error.contains("bank/ledger begins with it on b"), "\(restored)")
             try await eventually("the service on b", within: Self.slow) { starts(on: b) == 2 }
-            try await beginAnew(on: hosts[3], from: repository, key: key)
+            // The small disk moves to the new host.
+            let moved = hosts[3].mesh.makeFolder("disk")
+            try await hosts[3].succeed(["mount", "--bind", disk, moved])
+            defer { umount2(moved, Int32(MNT_DETACH)) }
+            try await beginAnew(on: hosts[3], from: moved + repository.dropFirst(disk.count), key: key)
         }
     }
 

@@ -22,7 +22,7 @@ struct Pebble {
         )
         let settings = """
             {"pebble": {"listenAddress": ":14000", "managementListenAddress": ":15000", "httpPort": 80, "tlsPort": 443,
-             "certificate": "pebble.pem", "privateKey": "pebble.key", "certificateValidityPeriod": \(lifetime)}}
+             "certificate": "/srv/pebble.pem", "privateKey": "/srv/pebble.key", "certificateValidityPeriod": \(lifetime)}}
             """
         let off = ["-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01="]
         _ = try host.start(["pebble-challtestsrv", "-defaultIPv4=\(target)"] + off, as: "names")
@@ -35,6 +35,11 @@ struct Pebble {
                 .isSuccess
         }
         try await lead("pebble.example.com", to: address)
+    }
+
+    /// Copies the certificate of its directory, which `keys` names.
+    func giveTrust(to other: Host) async throws {
+        try await other.succeed(["cp", host.outside("/srv/pebble.pem"), other.outside("/srv")])
     }
 
     func lead(_ name: String, to address: String) async throws {
@@ -52,16 +57,16 @@ extension Host {
         try await start(["curl", "-sS", "--max-time", "40"] + words, as: "curl").outcome()
     }
 
-    /// Makes `NAME.pem` and `NAME.key`, and returns the first one's path.
+    /// Makes `NAME.pem` and `NAME.key` in /srv, and returns the first one's path.
     func certificate(_ name: String, for subject: String, days: Int = 30) async throws -> String {
-        let stem = "\(mesh.work)/\(name)"
+        let stem = outside("/srv/\(name)")
         try await succeed(
             [
                 "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
                 "-subj", "/CN=\(name)", "-days", "\(days)",
             ]
                 + ["-keyout", stem + ".key", "-out", stem + ".pem", "-addext", "subjectAltName=\(subject)"])
-        return stem + ".pem"
+        return "/srv/\(name).pem"
     }
 
     /// The body and the status of a page at one host; curl's complaint where there is none.

@@ -42,6 +42,11 @@ struct SiteTests {
             time.sleep(0.05)
         """
 
+    /// Holds the program, which every host may have to run.
+    private let share: String
+
+    init() throws { share = try NetworkShare.directory() }
+
     private func network(_ names: String..., body: ([Host]) async throws -> Void) async throws {
         try Skip.unlessInstalled("caddy", "lego", "pebble", "openssl")
         try await LocalNetwork.with(names) { hosts in
@@ -56,7 +61,7 @@ struct SiteTests {
     private func web(_ name: String, on host: Host, version: String = "v1", _ lines: String...) throws
         -> String
     {
-        let server = try host.mesh.write(SiteTests.server, to: "server.py")
+        let server = try host.mesh.write(SiteTests.server, to: share + "/server.py")
         let own = [
             "command: [python3, \(server), \(version)]", "serves: [8080]", "health: tcp://localhost:8080",
         ]
@@ -69,6 +74,7 @@ struct SiteTests {
     func domain() async throws {
         try await network("a", "b", "c", "outside") { hosts in
             let pebble = try await Pebble(on: hosts[3], at: "10.79.0.4", leadingTo: "10.79.0.3")
+            try await pebble.giveTrust(to: hosts[0])
             let site = "site: {name: app.example.com, \(pebble.keys)}\ninstances: 2"
             try await serve(site, on: hosts, pebble)
             try await change(site, on: hosts[0], pebble)
@@ -134,6 +140,7 @@ struct SiteTests {
         try await network("a", "outside") { hosts in
             let (a, outside) = (hosts[0], hosts[1])
             let pebble = try await Pebble(on: outside, at: "10.79.0.2", leadingTo: "10.79.0.1", lifetime: 30)
+            try await pebble.giveTrust(to: a)
             _ = try outside.start(outside.mesh.python("provider", SiteTests.server, "dns"), as: "provider")
             try await pebble.lead("closed.example.com", to: "10.79.0.2")
             let dns =
@@ -186,6 +193,8 @@ struct SiteTests {
             ]
             try await a.type("apply", files[0], files[1])
             let root = try a.mesh.write(try await a.type("site", "authority"), to: "root.pem")
+            try await outside.receive(root)
+            try await outside.succeed(["cp", a.outside(own), outside.outside(own)])
             func page(_ url: String, _ option: String = "-XGET", from client: Host? = nil) async throws
                 -> String
             {

@@ -46,7 +46,7 @@ struct HistoryTests {
                 #expect(joined.isSuccess, "\(joined)")
             }
             var clients = try hosts.enumerated().map {
-                try RegisterClient($0 + 1, on: $1.mesh, in: $1.network)
+                try RegisterClient($0 + 1, on: $1.mesh, behind: $1.entry)
             }
             let first = clients
             try await allVote(clients)
@@ -69,7 +69,7 @@ struct HistoryTests {
                 try await goOn(clients)
                 clients[index].running.process.signal(SIGKILL)
                 try await goOn(others)
-                clients[index] = try RegisterClient(index + 4, on: host.mesh, in: host.network)
+                clients[index] = try RegisterClient(index + 4, on: host.mesh, behind: host.entry)
                 try await allVote(clients)
             }
             for client in clients { try await client.end() }

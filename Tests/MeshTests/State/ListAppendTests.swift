@@ -33,7 +33,7 @@ struct ListAppendTests {
             let pipe = Pipe()
             (self.host, clock, input) = (host, try FakeClock(host.mesh), pipe.fileHandleForWriting)
             running = try host.mesh.start(
-                ["ip", "netns", "exec", host.network] + clock.behind(launch + client), as: "client",
+                host.entry + clock.behind(launch + client), as: "client",
                 input: pipe.fileHandleForReading.fileDescriptor)
             try pipe.fileHandleForReading.close()
         }

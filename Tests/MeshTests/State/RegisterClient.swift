@@ -58,10 +58,10 @@ final class RegisterClient {
     let running: Running
     private let input: FileHandle
 
-    init(_ number: Int, on mesh: Mesh, in network: String? = nil, options: [String] = []) throws {
+    init(_ number: Int, on mesh: Mesh, behind entry: [String] = [], options: [String] = []) throws {
         let pipe = Pipe()
         let launch = ["mesh-launch", "--name", "app", "--consistency", "strong", "--join"] + options
-        let words = (network.map { ["ip", "netns", "exec", $0] } ?? []) + launch
+        let words = entry + launch
         running = try mesh.start(
             words + ["--"] + mesh.python("registers", RegisterClient.source, String(number)),
             as: "client\(number)", input: pipe.fileHandleForReading.fileDescriptor)

@@ -27,7 +27,7 @@ final class ReplicaShell {
 
     convenience init(_ host: Host, isStrong: Bool = false) throws {
         let words =
-            ["ip", "netns", "exec", host.network, "mesh-launch"] + ReplicaShell.options(isStrong)
+            host.entry + ["mesh-launch"] + ReplicaShell.options(isStrong)
             + ["--", "sh"]
         try self.init { try host.mesh.start(words, as: "app", input: $0) }
     }

@@ -114,10 +114,10 @@ struct StrongStateTests {
                 if try await replica.fact("raft_role", of: "raft") == "leader" { leader = number }
             }
             let dead = hosts[2 - leader]
-            try await dead.ip("-n", dead.network, "link", "set", "eth0", "down")
+            try await dead.cutOff()
             let other = replicas[(leader + 1) % 3]
             #expect(try await other.ask("incr count") == "2")
-            try await dead.ip("-n", dead.network, "link", "set", "eth0", "up")
+            try await dead.reconnect()
             #expect(try await replicas[leader].ask("get count") == "2")
         }
     }

@@ -1,0 +1,32 @@
+// Released executables on a test's host, and the upgrade from them.
+
+import Foundation
+import Testing
+
+extension Host {
+    /// Installs release 0.2.0 in the place of this build; the test is skipped where that isn't beside the checkout.
+    func installSecondRelease() async throws {
+        let archive = ReleasedTests.release + "/../c648c7a7/bin.tar.xz"
+        guard FileManager.default.fileExists(atPath: archive) else {
+            try Skip.now("release 0.2.0 isn't in ../shared/released/c648c7a7")
+        }
+        let folder = mesh.makeFolder("released")
+        try await succeed(["tar", "-xf", archive, "-C", folder, "--no-same-owner"])
+        try await install(folder)
+    }
+
+    /// Each file takes the place of the former one at once, as a package's does.
+    func install(_ folder: String, names: [String] = Executables.names) async throws {
+        let script =
+            "from=$1 to=$2; shift 2; for name; do cp $from/$name $to/new && mv $to/new $to/$name || exit; done"
+        try await succeed(["sh", "-c", script, "sh", folder, mesh.bin] + names)
+    }
+
+    /// Installs this build, and has it take over while the programs run.
+    func upgrade() async throws {
+        try await install(try Executables.folder.get())
+        let words = ["mesh", "upgrade", "--local", "--ready-within", "60"]
+        let done = try await start(words, as: "upgrade").outcome(within: .seconds(300))
+        try #require(done.isSuccess, "\(done)")
+    }
+}
