@@ -58,8 +58,9 @@ struct ForwardLaunch {
     private static func spawn(
         _ words: [String], input: Int32, output: Int32, _ paths: MeshPaths
     ) throws(Complaint) -> pid_t {
+        // The caller's directory may be one that workloads don't see.
         var start = ProgramStart(
-            words,
+            ["/usr/bin/env", "-C", "/"] + words,
             descriptors: [
                 .copy(input, to: STDIN_FILENO), .copy(output, to: STDOUT_FILENO),
                 .copy(output, to: STDERR_FILENO),
@@ -67,8 +68,6 @@ struct ForwardLaunch {
         start.group = .own
         setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
         setenv("MESH_STATE_DIR", paths.state, 1)
-        // The caller's may be one that workloads don't see.
-        chdir("/")
         guard let process = start.run() else {
             throw Complaint(
                 "\(words[0]) can't be started: \(errorText(errno))", fix: "install mesh with make install")
