@@ -63,11 +63,29 @@ struct StoredAlerts {
         return found
     }
 
+    /// The names of `for` that match no workload, and so let no alert through.
+    func emptyFilters(_ runner: RunnerClient) -> [Finding] {
+        let scopes = [DomainHosts(own: runner), try? DomainHosts(runner)].compactMap { $0 }
+        let names =
+            scopes.flatMap { (try? $0.placed().works.map(\.workload)) ?? [] }
+            + scopes.flatMap { (try? $0.all().flatMap(\.hostStatus.details.own)) ?? [] }
+        return settings.receivers.flatMap { receiver in
+            receiver.names.filter { filter in !names.contains { AlertReceiver.filter(filter, matches: $0) } }
+                .map {
+                    .bad(
+                        "alerts", "\(receiver.label): for: \($0) matches no workload",
+                        fix: "write a project or a workload as mesh ps shows it, such as shop or shop/web")
+                }
+        }
+    }
+
     /// For `mesh check`.
     static func findings(_ paths: MeshPaths) -> [Finding] {
         guard let alerts = try? StoredAlerts(paths), !alerts.settings.receivers.isEmpty else { return [] }
         let runner = try? RunnerClient(paths)
-        let found = alerts.findings(runner.flatMap { try? DomainHosts($0) }, isRunning: runner != nil)
+        let found =
+            alerts.findings(runner.flatMap { try? DomainHosts($0) }, isRunning: runner != nil)
+            + (runner.map(alerts.emptyFilters) ?? [])
         return found.isEmpty ? [.ok("alerts", alerts.summary)] : found
     }
 
@@ -133,5 +151,6 @@ struct AppliedAlerts {
         outcomes.add(alerts: stored.summary)
         let behind = stored.status.behind.map { "note: \($0) hasn't got the alerts yet" }
         return behind + stored.findings(hosts, isRunning: true).map { "note: alerts: \($0.text); \($0.fix)" }
+            + stored.emptyFilters(runner).map { "warning: alerts: \($0.text); \($0.fix)" }
     }
 }

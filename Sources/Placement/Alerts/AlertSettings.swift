@@ -39,7 +39,12 @@ package struct AlertReceiver: Hashable, Sendable {
     package func wants(_ trouble: Trouble) -> Bool {
         guard kinds.isEmpty || kinds.contains(trouble.kind.rawValue) else { return false }
         guard !names.isEmpty, let workload = trouble.workload else { return true }
-        return names.contains {
+        return names.contains { AlertReceiver.filter($0, matches: workload) }
+    }
+
+    /// A word without a slash names a project, or a workload of any project.
+    package static func filter(_ name: String, matches workload: WorkloadName) -> Bool {
+        (name.contains("/") ? [name] : ["\(name)/*", "*/\(name)"]).contains {
             (try? IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil))?.matches(workload)
                 == true
         }

@@ -70,6 +70,17 @@ struct AlertsFileTests {
             "\(failure?.description ?? "")")
     }
 
+    @Test(
+        "a word in for: names a project, or a workload of any project",
+        arguments: [
+            ("shop", true), ("crash", true), ("'*'", true), ("shop/*", true), ("blog", false),
+            ("default/crash", false),
+        ])
+    func filter(_ name: String, _ isWanted: Bool) throws {
+        let receiver = try #require(try read("mesh: 1\nalerts: [{hook: 'https://a', for: [\(name)]}]").first)
+        #expect(receiver.wants(Trouble(.failed, "shop/crash", on: "a", "")) == isWanted)
+    }
+
     @Test("Slack and Discord get their own forms, in which nobody is mentioned")
     func chats() throws {
         let slack = JSON(parsing: Array(try request("{slack: 'https://a'}").body.utf8))?["text"].text
