@@ -72,6 +72,8 @@ struct Invite: Verb {
             throw Complaint(
                 "a join token is valid for ten minutes at most, not for \(ttl)", fix: "leave --ttl out")
         }
+        // A first runner moves this user's node, and so comes before that is asked.
+        if !patterns.isEmpty { _ = try? RunnerClient.started(options.place) }
         let paths = options.place.paths
         let listening = try ListeningPort(paths, wished: port)
         let named = try addresses.map { (text) throws(Complaint) in

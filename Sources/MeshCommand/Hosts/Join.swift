@@ -49,7 +49,7 @@ struct Join: Verb {
         var work = try JoiningWork(options.place)
         let answer = Result { try join(code, current, &work) }
         DomainPart.takeAgain(options.place)
-        StandardError.write(work.resume())
+        StandardError.write(work.resume(hasJoined: (try? answer.get()) != nil))
         return try answer.get()
     }
 

@@ -1,5 +1,5 @@
 // The work of a host that joins another domain. Its identities change, so it ends first. Afterwards it starts again,
-// unless the domain has the name.
+// unless the domain has the name. On a host that may operate the domain it becomes the domain's, as an inviting host's does.
 
 import Primitives
 import SidecarProtocol
@@ -30,8 +30,9 @@ struct JoiningWork {
         try own.waitUntilEnded(managed)
     }
 
+    /// - Parameter hasJoined: else the host is still in its former domain.
     /// - Returns: lines for the person who joins.
-    mutating func resume() -> String {
+    mutating func resume(hasJoined: Bool) -> String {
         guard !stopped.isEmpty else { return "" }
         defer { stopped = [] }
         do {
@@ -47,7 +48,10 @@ struct JoiningWork {
             }
             try OrderChange.restart.carryOut(names, own, &outcomes)
             let answer = outcomes.answer(json: false)
-            return answer.text + answer.warning
+            // Its orders could replace those of a domain that isn't heard yet.
+            let domain = hasJoined && taken != nil ? try DomainHosts(own.runner) : nil
+            let notes = domain.map(Sharing.ofOwnWork) ?? []
+            return answer.text + answer.warning + notes.map { Table.visible($0) + "\n" }.joined()
         } catch {
             return Table.visible("mesh: this host's work stays stopped: \(error)") + "\n"
         }

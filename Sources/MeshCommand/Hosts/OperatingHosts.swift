@@ -39,6 +39,22 @@ enum OperatingHosts {
             ]
         }
         guard domain.hosts.count > 1 else { return [] }
+        return absence(paths) + managers(of: domain)
+    }
+
+    /// An earlier release left the inviting host out until it applied something.
+    private static func absence(_ paths: MeshPaths) -> [Finding] {
+        guard DomainHosts.couldTakePart(paths), FileStatus(paths.keptFolder(.domainStore)) == nil,
+            let host = ImageHost.ownName(paths)
+        else { return [] }
+        return [
+            .note(
+                "host", "this host has none of the domain's orders, and takes neither work nor copies",
+                fix: "let it take part: mesh hosts uncordon \(host)")
+        ]
+    }
+
+    private static func managers(of domain: DomainManagers) -> [Finding] {
         guard domain.files.bundle.isLocal else { return [operators(among: domain.hosts)] }
         let names = domain.hosts.filter(domain.manages).map(\.name)
         guard names.count < 2 else { return [.ok("managers", names.joined(separator: ", "))] }

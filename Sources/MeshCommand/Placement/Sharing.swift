@@ -42,18 +42,31 @@ struct Sharing {
         for run in Need.sorted(runs, by: \.spec) { orders += try shared(run.subject) }
     }
 
-    /// After an invitation: all that this host runs by its own orders.
+    /// After an invitation this host takes part in the domain, as its guests will.
     ///
     /// - Returns: lines for the person who invites.
     static func afterInvitation(_ place: PlaceOptions) -> [String] {
         do {
-            guard let runner = try RunnerClient.ofKept(place),
-                try DomainHosts(own: runner).placed().works.contains(where: {
-                    !IdentityPattern.meshOwn.matches($0.workload)
-                }),
-                try OperatorKey.own(runner.paths) != nil,
-                let domain = try DomainHosts(runner, begins: true, hasGuests: true)
-            else { return [] }
+            guard let domain = try DomainHosts(try RunnerClient.started(place), begins: true, hasGuests: true)
+            else {
+                return []
+            }
+            return (Comeback().enable().map { ["note: \($0)"] } ?? []) + ofOwnWork(with: domain)
+        } catch {
+            return ["note: this host takes no part in its domain until the next mesh apply: \(error)"]
+        }
+    }
+
+    /// Shares all that this host runs by its own orders, as far as its operator's key goes.
+    ///
+    /// - Returns: lines for the person who has invited or joined.
+    static func ofOwnWork(with domain: DomainHosts) -> [String] {
+        do {
+            let works = try DomainHosts(own: domain.runner).placed().works
+            guard domain.key != nil, works.contains(where: { !IdentityPattern.meshOwn.matches($0.workload) })
+            else {
+                return []
+            }
             try domain.waitUntilHeard()
             let sharing = try Sharing(nil, with: domain)
             try sharing.carryOut()
