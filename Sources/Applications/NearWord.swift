@@ -9,6 +9,10 @@ package enum NearWord {
         return best.name
     }
 
+    static func distance(_ left: String, _ right: String) -> Int {
+        distance(Array(left.prefix(64)), Array(right))
+    }
+
     /// How many letters are added, left out, replaced or swapped with their neighbour (optimal string
     /// alignment).
     private static func distance(_ left: [Character], _ right: [Character]) -> Int {

@@ -149,6 +149,12 @@ extension HostPlacer {
         guard knowledge.living.contains(where: { isFit(knowledge.hosts[$0]?.hostStatus, for: spec) }) else {
             return nil
         }
+        // Each move leaves a volume behind, so a version that fails everywhere would fill the disks.
+        if facts.volumeWriters.contains(slot.workload),
+            givenUpVersions.updateValue(spec.version, forKey: slot) == spec.version
+        {
+            return nil
+        }
         let refusal = HostStatus.Refusal(
             version: spec.version, reason: "it failed here: \(reason)", kind: .failed)
         failures[slot.workload] = (refusal, now + Limits.failureRestSpan)

@@ -117,7 +117,8 @@ extension HostPlacer {
         guard spec.isWanted else { return [] }
         let hasOpenHost = livingHosts.contains { $0.duty == .open }
         let hosts = livingHosts.filter { host in
-            (host.duty != .drained || !hasOpenHost) && spec.place.conditions.allSatisfy(host.meets)
+            (host.duty != .drained || !hasOpenHost || spec.hasData(on: host))
+                && spec.place.conditions.allSatisfy(host.meets)
         }.map(\.host)
         return instances(of: spec).filter { hosts.contains($0.host) || $0.claim.standing == .completed }
     }

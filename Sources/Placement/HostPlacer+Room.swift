@@ -12,7 +12,7 @@ extension HostPlacer {
 
     /// Why a host may not have it; nil where it may.
     func obstacle(_ host: HostStatus, _ spec: PlacedSpec) -> HostAnswer.Obstacle? {
-        if host.duty != .open, !spec.ignoresDuty { return .duty(host.duty) }
+        if host.duty != .open, !spec.ignoresDuty, !spec.hasData(on: host) { return .duty(host.duty) }
         if !spec.place.home.isEmpty, spec.place.home != host.host { return .home(spec.place.home) }
         if let condition = spec.place.conditions.first(where: { !host.meets($0) }) {
             return .condition(condition)

@@ -108,6 +108,8 @@ package struct HostPlacer: Sendable {
     var goingSince: [Slot: MonotonicTime] = [:]
     /// Workloads that didn't run here, until when they aren't tried again.
     var failures: [WorkloadName: (refusal: HostStatus.Refusal, until: MonotonicTime)] = [:]
+    /// The last version of each instance with volumes that has failed here, and gone to another host.
+    var givenUpVersions: [Slot: UInt64] = [:]
     /// Of what this host had before it began anew.
     var formerEpochs: [Slot: UInt64] = [:]
     /// Versions that others have tried in vain, and that have worked nowhere yet.

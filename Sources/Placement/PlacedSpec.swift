@@ -38,6 +38,11 @@ package struct PlacedSpec: Hashable, Sendable {
 
     var mayMove: Bool { !place.endsFirst && place.home.isEmpty && volumes.isEmpty }
 
+    /// Whether the host is its home, and has its volumes. No other host can run it then, so that one does whatever its duty is.
+    func hasData(on host: HostStatus) -> Bool {
+        place.home == host.host && !volumes.isDisjoint(with: host.volumes)
+    }
+
     /// Whether the number of its instances goes by their work.
     var isScaled: Bool { !isRemoved && place.range != nil && place.count != .number(0) }
 

@@ -15,6 +15,8 @@ package struct VolumeRecord: Hashable, Sendable {
         package var startTime: UInt64 = 0
         /// A hash of the place and the key that all this is about.
         package var place = ""
+        /// The id of the repository that was found there; empty before that, and in records of earlier releases.
+        package var repository = ""
         /// Whether the trouble came after the backup was made. Another backup wouldn't help then.
         package var isMade = false
         /// Why the last one failed; empty where it didn't.
@@ -71,7 +73,10 @@ package struct VolumeRecord: Hashable, Sendable {
             .array(workloads.map { .text($0) }), .text(trouble),
             .unsigned(backups.time), .unsigned(backups.trialTime), .text(backups.trouble),
             .unsigned(backups.foundTime), .unsigned(sourceClock), .unsigned(ownClock), note ?? .null,
-            .array([.unsigned(backups.startTime), .text(backups.place), .bool(backups.isMade)]),
+            .array([
+                .unsigned(backups.startTime), .text(backups.place), .bool(backups.isMade),
+                .text(backups.repository),
+            ]),
         ])
     }
 
@@ -94,6 +99,7 @@ package struct VolumeRecord: Hashable, Sendable {
             case .unsigned(let started) = more[0], started < 1 << 40, case .text(let place) = more[1]
         {
             (backups.startTime, backups.place, backups.isMade) = (started, place, more[2] == .bool(true))
+            if more.count >= 4, case .text(let id) = more[3] { backups.repository = id }
         }
         if parts.count >= 14 { readTakeover(Array(parts[11...])) }
     }

@@ -69,6 +69,8 @@ final class Runner {
     private var hostAgent = HostAgentProcess()
     /// The last deadline that each launch with a lease was told.
     var leaseDeadlines: [Slot: MonotonicTime] = [:]
+    /// See `giveUpStrandedChanges`.
+    var strandedChanges: Set<Slot> = []
     var reloads: [Slot: Reload] = [:]
     var fetches: [WorkloadName: ImageFetch] = [:]
     private var checks: [CheckName: (check: RunningCheck, tokens: [UInt64])] = [:]
@@ -222,6 +224,7 @@ final class Runner {
             recall(known, by: placement)
         }
         guard own.works[WorkloadName.domainStore]?.isWanted == true else { return }
+        strandedChanges = findStrandedChanges()
         do throws(RunnerFailure) { placing = try Placing(domain: files.paths, log: log) } catch {
             log("\(error)")
         }

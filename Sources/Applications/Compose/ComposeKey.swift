@@ -8,6 +8,8 @@ package struct ComposeKey: Sendable {
         /// Done in another way, which is said.
         case otherwise(String)
         case withoutEffect(Idleness)
+        /// One of mesh's own settings that has no effect as it is written. `mesh check` fails for it.
+        case ignored(String, fix: String)
         case refused(String, fix: String)
     }
 
@@ -149,9 +151,12 @@ struct ComposeInspection {
 
     private static func unknown(_ entry: ComposeValue.Entry, _ keys: [ComposeKey]) -> ComposeKey.Fate {
         let near = NearWord.nearest(to: entry.key, among: keys.map(\.name))
+        let isOwn = ["copies", "backup", "takeover", "egress"].contains(entry.key)
         return .refused(
             "no file of compose has the key \(entry.key) here",
-            fix: near.map { "did you mean \($0)?" } ?? "take it out, or write x- before it")
+            fix: isOwn
+                ? "write it below x-mesh: in a service"
+                : near.map { "did you mean \($0)?" } ?? "take it out, or write x- before it")
     }
 }
 
@@ -160,7 +165,7 @@ extension ComposeKey.Fate {
     fileprivate var isDone: Bool {
         switch self {
         case .asWritten, .otherwise: true
-        case .withoutEffect, .refused: false
+        case .withoutEffect, .ignored, .refused: false
         }
     }
 }

@@ -30,6 +30,7 @@ package struct ComposePlan {
         let names = ComposeNames(project, namespace: namespace)
         let host = host.avoiding(ComposeService.fixedPorts(of: project))
         var proxy = TraefikLabels()
+        let openMiddlewares = TraefikLabels.openMiddlewares(of: services)
         for entry in services {
             let place = "services.\(entry.key)"
             guard project.isChosen(entry) else {
@@ -48,6 +49,7 @@ package struct ComposePlan {
             }
             var service = ComposeService(
                 entry, workload, names: names, project: project, surroundings: surroundings, host: host)
+            service.openMiddlewares = openMiddlewares
             service.read()
             var own = ComposeInspection()
             own.inspect(entry.value.entries, by: ComposeKey.service, at: place)
@@ -59,6 +61,7 @@ package struct ComposePlan {
             proxy.add(service.routes)
             if !own.findings.contains(where: \.isRefusal) { workloads.append(service.workload) }
         }
+        inspection.add(MisplacedSettings(project).findings)
         findings = inspection.findings.enumerated().sorted {
             ($0.element.file, $0.element.line, $0.offset) < ($1.element.file, $1.element.line, $1.offset)
         }.map(\.element)

@@ -56,7 +56,9 @@ extension ComposeService {
             guard let site = try? Site(fields: route.hosts.map { ("name", $0) } + fields) else { continue }
             let names = site.names.map { $0.hasPrefix("*") ? "\"\($0)\"" : $0 }.joined(separator: ", ")
             let rest = fields.map { ", \($0): \($1.contains(",") ? "\"\($1)\"" : $1)" }.joined()
-            let text = "{name: \(site.names.count == 1 ? names : "[\(names)]")\(rest)}"
+            // It is refused as it stands, so that nobody opens the site by pasting the line.
+            let password = route.guards.isEmpty ? "" : ", password: USER-AND-PASSWORD"
+            let text = "{name: \(site.names.count == 1 ? names : "[\(names)]")\(rest)\(password)}"
             if !entries.contains(text) { entries.append(text) }
         }
         guard let first = entries.first else { return nil }
@@ -65,7 +67,9 @@ extension ComposeService {
             entry.line,
             ConfigurationError(
                 "mesh itself can serve \(entry.key) by HTTPS on every host (docs/SITES.md)",
-                fix: "add x-mesh: {site: \(line)}"),
+                fix: "add x-mesh: {site: \(line)}"
+                    + (all.allSatisfy(\.guards.isEmpty)
+                        ? "" : ", with a password such as ann:secret, or login: or from:")),
             file: value.source.path)
     }
 }

@@ -16,6 +16,8 @@ package struct ComposeService {
     private(set) var findings: [ComposeFinding] = []
     private(set) var offers: [FileNote] = []
     var routes: [TraefikLabels.Route] = []
+    /// See `TraefikLabels.openMiddlewares`.
+    var openMiddlewares: Set<String> = []
     /// Where the key stands that is being read.
     private var place = (line: 1, key: "", file: "")
 

@@ -11,6 +11,8 @@ struct TraefikLabels {
         var isStripped = false
         /// `web:8080`
         var target: String
+        /// Middlewares or annotations that may keep clients out, and that nothing here does the same as.
+        var guards: [String] = []
 
         /// Whether each text is one word of a Caddyfile, where blanks, breaks and braces begin something else.
         fileprivate var isPlain: Bool {
@@ -44,9 +46,12 @@ struct TraefikLabels {
                 ($0.path?.utf8.count ?? 0) > ($1.path?.utf8.count ?? 0)
             }
             let lines = own.map { route -> String in
-                guard let path = route.path else { return "\treverse_proxy \(route.target)\n" }
-                return
-                    "\t\(route.isStripped ? "handle_path" : "handle") \(path)* {\n\t\treverse_proxy \(route.target)\n\t}\n"
+                let proxy = "reverse_proxy \(route.target)"
+                let action =
+                    route.guards.isEmpty
+                    ? proxy : "respond 403 # It was guarded: write basicauth or another guard, and \(proxy)"
+                guard let path = route.path else { return "\t\(action)\n" }
+                return "\t\(route.isStripped ? "handle_path" : "handle") \(path)* {\n\t\t\(action)\n\t}\n"
             }
             return "\(host) {\n\(lines.joined())}\n"
         }
@@ -55,8 +60,30 @@ struct TraefikLabels {
 
     // MARK: Reading
 
+    /// Kinds of middleware that let every client through.
+    private static let openKinds: Set<Substring> = [
+        "stripprefix", "stripprefixregex", "addprefix", "replacepath", "replacepathregex", "redirectscheme",
+        "redirectregex", "headers", "compress", "retry", "buffering", "errors", "contenttype",
+        "circuitbreaker",
+        "ratelimit", "inflightreq",
+    ]
+
+    /// The middlewares that the labels of any service define as one of these kinds, in lower case.
+    static func openMiddlewares(of services: [ComposeValue.Entry]) -> Set<String> {
+        let keys = services.flatMap { (try? $0.value["labels"]?.pairs()) ?? [] }.map { $0.key.lowercased() }
+        let definitions = keys.map { $0.split(separator: ".") }.filter {
+            $0.count > 4 && $0.starts(with: ["traefik", "http", "middlewares"])
+        }
+        let guarding = definitions.filter { !openKinds.contains($0[4]) }
+        return Set(definitions.map { String($0[3]) }).subtracting(guarding.map { String($0[3]) })
+    }
+
     /// The routes of one service's labels.
-    static func read(_ labels: [(key: String, value: String)], service: String, ports: [String]) -> [Route] {
+    ///
+    /// - Parameter open: see `openMiddlewares`. Any other middleware counts as a guard.
+    static func read(
+        _ labels: [(key: String, value: String)], service: String, ports: [String], open: Set<String>
+    ) -> [Route] {
         let prefix = "traefik.http."
         let own = labels.filter { $0.key.lowercased().hasPrefix(prefix) }.map {
             (key: String($0.key.dropFirst(prefix.count)), value: $0.value)
@@ -68,7 +95,7 @@ struct TraefikLabels {
             own.filter { $0.key.lowercased().contains(".stripprefix.prefixes") }.flatMap {
                 $0.value.split(separator: ",").map { $0.filter { $0 != " " } }
             })
-        return own.compactMap { label -> Route? in
+        let routes = own.compactMap { label -> Route? in
             let parts = label.key.split(separator: ".")
             guard parts.count == 3, parts[0].lowercased() == "routers", parts[2].lowercased() == "rule" else {
                 return nil
@@ -77,10 +104,25 @@ struct TraefikLabels {
             guard !hosts.isEmpty else { return nil }
             let path = (arguments(of: "PathPrefix", in: label.value) + arguments(of: "Path", in: label.value))
                 .first
+            let middlewares = own.filter {
+                $0.key.lowercased().hasPrefix("routers.\(parts[1].lowercased()).middlewares")
+            }
+            .flatMap { $0.value.split { $0 == "," || $0 == " " } }.map(String.init)
+            let guards = middlewares.filter { !open.contains($0.lowercased().replacing("@docker", with: "")) }
             return Route(
                 hosts: hosts, path: path == "/" ? nil : path,
                 isStripped: path.map(stripped.contains) ?? false,
-                target: "\(service):\(port)")
+                target: "\(service):\(port)", guards: guards)
+        }
+        // A router for plain HTTP often only redirects to the one with the guard.
+        let guarded = routes.filter { !$0.guards.isEmpty }
+        return routes.map { route in
+            var route = route
+            let twin = guarded.first {
+                $0.path == route.path && $0.hosts.contains(where: route.hosts.contains)
+            }
+            route.guards = twin?.guards ?? []
+            return route
         }
     }
 
@@ -106,7 +148,14 @@ extension ComposeService {
     mutating func readLabels(_ value: ComposeValue) throws(FileNote) {
         let labels = try value.pairs().map { (key: $0.key, value: $0.value.text ?? "") }
         guard labels.contains(where: { $0.key.lowercased().hasPrefix("traefik.") }) else { return }
-        routes = TraefikLabels.read(labels, service: configuration.workload.name, ports: exposedPorts)
+        routes = TraefikLabels.read(
+            labels, service: configuration.workload.name, ports: exposedPorts, open: openMiddlewares)
+        if let name = routes.flatMap(\.guards).first {
+            return tell(
+                .otherwise(
+                    "only a Traefik of this project reads them; its middleware \(name.prefix(80)) may ask for a login, so"
+                        + " what mesh plan offers in their place is closed until you add a password"))
+        }
         tell(
             .otherwise(
                 routes.isEmpty

@@ -7,7 +7,11 @@ struct IngressSites {
     private static let prefix = "mesh/site-"
     private static let networks = ["whitelist-source-range", "allowlist-source-range"]
     /// Parts of the annotations by which other controllers keep strangers out.
-    private static let guards = ["auth", "middlewares", "denylist", "snippet"]
+    private static let guards = [
+        "auth", "middlewares", "snippet", "plugins", "password", "denylist", "deny-list", "blacklist",
+        "blocklist",
+        "allowlist", "allow-list", "whitelist", "inbound-cidrs",
+    ]
 
     private(set) var sites: [WorkloadName: [Site]] = [:]
     private(set) var findings: [ComposeFinding] = []
@@ -28,7 +32,7 @@ struct IngressSites {
         }
     }
 
-    /// A rule that can't be served is left out, and the workloads run all the same.
+    /// A rule that can't be served is left out, and the workloads run all the same. One with a guard is closed instead.
     private mutating func add(
         _ backend: ComposeValue, host: String?, path: ComposeValue?, of ingress: ManifestObject
     ) {
@@ -50,11 +54,60 @@ struct IngressSites {
             site.contents = contents
             sites[workload, default: []].append(site)
         } catch {
+            let isClosed =
+                IngressSites.isGuarded(ingress) && close(backend, host: host, path: path, of: ingress)
             findings.append(
                 ComposeFinding(
                     file: ingress.value.source.path, line: backend.line, key: ingress.title + ".rules",
-                    fate: .otherwise("this rule isn't served: \(error.error.what); \(error.error.fix)")))
+                    fate: .otherwise(
+                        "this rule isn't served\(isClosed ? ", and answers 403" : ""): \(error.error)")))
         }
+    }
+
+    /// Whether its annotations may keep some clients out.
+    static func isGuarded(_ ingress: ManifestObject) -> Bool {
+        (ingress.value["metadata"]?["annotations"]?.entries ?? []).contains { entry in
+            guard entry.key.hasPrefix(prefix) else { return isGuard(entry.key) }
+            // A misspelt key may be one.
+            return ![
+                "path", "exact", "strip", "keep-alive", "http", "https", "authority", "email", "dns",
+                "resolver",
+            ]
+            .contains(String(entry.key.dropFirst(prefix.count)))
+        }
+    }
+
+    private static func isGuard(_ annotation: String) -> Bool {
+        let name = annotation.split(separator: "/").last ?? ""
+        return guards.contains { name.firstRange(of: $0) != nil }
+    }
+
+    /// - Returns: false where no name or no workload can have the closed site.
+    private mutating func close(
+        _ backend: ComposeValue, host: String?, path: ComposeValue?, of ingress: ManifestObject
+    ) -> Bool {
+        let whole = path?["path"]?.text ?? ""
+        let stem = IngressSites.stem(of: whole)
+        let isExact = stem == whole && path?["pathType"]?.text == "Exact"
+        let fields = [("name", host ?? "*"), ("path", stem), ("exact", "\(isExact)"), ("authority", "none")]
+        let named = routes.first {
+            $0.service.name == backend["service"]?["name"]?.text && !$0.callees.isEmpty
+        }
+        let owner =
+            (try? target(backend, in: ingress.namespace))?.0
+            ?? (named?.callees.first ?? routes.lazy.compactMap(\.callees.first).first)?.member.name
+        guard let owner, let site = try? Site(fields: fields) else { return false }
+        sites[owner, default: []].append(site.closed)
+        return true
+    }
+
+    /// The leading parts of a path that are no regular expression: `/admin` of `/admin(/|$)(.*)` and of `/admin/v[12]`.
+    private static func stem(of path: String) -> String {
+        let plain = path.firstRange(of: "(/|$)").map { path[..<$0.lowerBound] } ?? path[...]
+        let parts = plain.drop { $0 == "^" }.split(separator: "/").prefix { part in
+            (try? Site(fields: [("name", "a"), ("path", "/" + part)])) != nil && !part.contains("+")
+        }
+        return parts.map { "/" + $0 }.joined()
     }
 
     private func target(_ backend: ComposeValue, in namespace: String) throws(FileNote) -> (
@@ -90,7 +143,7 @@ struct IngressSites {
                 fields += (["from", "allow"].contains(key) ? words : [text]).map { (key, $0) }
             } else if IngressSites.networks.contains(name) {
                 fields += words.map { ("from", $0) }
-            } else if IngressSites.guards.contains(where: { name.firstRange(of: $0) != nil }) {
+            } else if IngressSites.isGuard(entry.key) {
                 throw entry.value.note(
                     "\(entry.key) may restrict access, and mesh doesn't implement it",
                     fix:

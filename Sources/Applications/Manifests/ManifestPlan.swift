@@ -249,7 +249,8 @@ package struct ManifestPlan {
                         let prefix = path["path"]?.text
                         return TraefikLabels.Route(
                             hosts: [rule["host"]?.text ?? ":80"], path: prefix == "/" ? nil : prefix,
-                            target: "\(name):\(port)")
+                            target: "\(name):\(port)",
+                            guards: IngressSites.isGuarded(object) ? [object.title] : [])
                     })
             }
         }

@@ -298,8 +298,8 @@ extension PodReader {
         }
         // With other files it is another volume, so that none is left of before.
         let paths = own.map { part.isEmpty ? $0.path : String($0.path.dropFirst(part.count + 1)) }
-        let mark = SHA256.hash(Array(paths.sorted().joined(separator: "\n").utf8)).prefix(4).hex
-        let volume = try self.name("\(name)\(part.isEmpty ? "" : "." + part).\(mark)", item)
+        let stem = part.isEmpty ? name : "\(name).\(part)"
+        let volume = try self.name(stem + GeneratedVolume.suffix(of: paths), item)
         for (path, file) in zip(paths, own) {
             add("\(volume)/\(path)", file.bytes)
         }

@@ -126,7 +126,7 @@ package struct PodReader {
         if key != object.title, !findings[before...].contains(where: { $0.key == key }) { tell(field.fate) }
         return switch field.fate {
         case .asWritten, .otherwise: true
-        case .withoutEffect, .refused: false
+        case .withoutEffect, .ignored, .refused: false
         }
     }
 

@@ -144,6 +144,14 @@ final class HostAgent {
         guard let domain = DomainHosts.ofVolumes(paths), let own else { return }
         let hosts = try domain.all()
         try takeOver(known.filter { !$0.home.isEmpty }, hosts, domain)
+        // Another name lets the job run at once, when an order has changed or an instance has moved.
+        var hasher = Hasher()
+        hasher.combine(try domain.placed().works.map(\.version))
+        hasher.combine(hosts.map { Set($0.hostStatus.claims.keys) })
+        start("frozen files (\(UInt32(truncatingIfNeeded: hasher.finalize())))") {
+            if let domain = DomainHosts.ofVolumes(paths) { try FrozenOrders.disarm(domain) }
+            try FrozenOrders.setDirectoriesAside(paths)
+        }
         if socket == nil, hosts.count > 1 { socket = try HostSocket(listeningAs: own, paths) }
         try look(at: known.filter { !$0.home.isEmpty }, hosts)
     }
@@ -230,6 +238,7 @@ final class HostAgent {
 /// The agent and its processes, which are no verbs of the command's own.
 enum AgentProcesses {
     static func runIfNamed(_ words: [String]) {
+        LeftChanges.runIfNamed(words)
         switch words.first {
         case HostAgent.verb: HostAgent.run()
         case HostSocket.verb: HostSocket.run(isCaller: words.count > 1)

@@ -116,6 +116,15 @@ struct AppliedCompose {
         }
     }
 
+    /// mesh's own settings that have no effect where or as they are written.
+    var ignoredSettings: [FileNote] {
+        plan.findings.compactMap { finding in
+            guard case .ignored(let what, let fix) = finding.fate else { return nil }
+            let error = ConfigurationError("\(finding.key.prefix(200)) has no effect: \(what)", fix: fix)
+            return FileNote(finding.line, error, file: finding.file)
+        }
+    }
+
     /// What is done otherwise than it is written, a line each.
     var notes: [String] {
         let others = plan.findings.compactMap { finding -> String? in

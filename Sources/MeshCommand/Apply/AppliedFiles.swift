@@ -20,6 +20,8 @@ struct AppliedFiles {
     private(set) var manifests: AppliedManifests?
 
     private(set) var alerts: AppliedAlerts?
+    /// Copies, backups and takeovers that miss some data; see `noteIgnoredSettings`.
+    private(set) var gaps: [FileNote] = []
 
     private let trustDomain: String?
     private let searchPath: String
@@ -241,6 +243,26 @@ struct AppliedFiles {
     mutating func takeImages(in paths: MeshPaths, pulls: Bool, isAnew: Bool) throws(Complaint) {
         try AppliedImages.complete(&workloads, in: paths, pulls: pulls, isAnew: isAnew)
         SharedVolumes.complete(&workloads, in: paths)
+    }
+
+    /// Gives each spec the settings that have no effect. Those of a compose file stand in all its services.
+    mutating func noteIgnoredSettings(isInDomain: Bool, _ paths: MeshPaths) {
+        let found = IgnoredSettings.gaps(in: workloads, isInDomain: isInDomain, paths)
+        let misplaced = compose?.ignoredSettings.map(\.error) ?? []
+        for (index, workload) in workloads.enumerated() {
+            let own = found[workload.spec.workload] ?? []
+            gaps += own.map {
+                FileNote(
+                    workload.compose?.line ?? 1, $0, file: workload.compose?.file ?? workload.spec.source)
+            }
+            let all = own + (workload.spec.source == compose?.source ? misplaced : [])
+            workloads[index].spec.ignoredSettings = Array(all.prefix(IgnoredSettings.maximum))
+        }
+    }
+
+    /// A line for each of them.
+    var warnings: [String] {
+        ((compose?.ignoredSettings ?? []) + gaps).map { "\($0.file ?? ""):\($0.line): warning: \($0.error)" }
     }
 
     private static func realPath(_ path: String) throws(Complaint) -> String {

@@ -28,6 +28,9 @@ struct AppliedManifests {
         }
         let ports = ComposePorts(place, trustDomain: trustDomain)
         plan = ManifestPlan(documents, namespace: namespace, relay: StateRelay.command, freePort: ports.free)
+        let generated = Dictionary(grouping: plan.files, by: \.namespace).mapValues { files in
+            Set(files.map { String($0.path.prefix { $0 != "/" }) })
+        }
         for workload in plan.workloads {
             missing += workload.hostPaths.filter { !$0.isMade && FileStatus($0.path) == nil }.map { place in
                 ComposeFinding(
@@ -35,11 +38,11 @@ struct AppliedManifests {
                     fate: .refused(
                         "\(place.path) isn't there", fix: "make it, or write type: DirectoryOrCreate"))
             }
-            workloads.append(
-                try AppliedWorkload(
-                    workload, called: workload.service, source: workload.file,
-                    folder: ComposeFolder.folder(of: workload.file),
-                    way: ": mount a ConfigMap in place of env"))
+            var applied = try AppliedWorkload(
+                workload, called: workload.service, source: workload.file,
+                folder: ComposeFolder.folder(of: workload.file), way: ": mount a ConfigMap in place of env")
+            applied.generatedVolumes = generated[applied.spec.workload.namespace] ?? []
+            workloads.append(applied)
         }
     }
 

@@ -23,6 +23,7 @@ extension AppliedWorkload {
         }
         self.init(workload.configuration, source: source, folder: folder)
         spec.preparation.limits = workload.limits
+        generatedVolumes = Set(workload.files.map(\.name))
         spec.labels = workload.labels
         spec.networks = workload.networks
         if let patience = workload.patience { spec.patience = patience }

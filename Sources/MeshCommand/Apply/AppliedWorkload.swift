@@ -16,6 +16,19 @@ struct AppliedWorkload {
     var isUnchecked = false
     /// A secret or config that mesh has written for it has another content than the file gives it now.
     var hasStaleFiles = false
+    /// The names of the volumes that mesh writes for its files; nil for a workload that was read from an order.
+    var generatedVolumes: Set<String>?
+
+    /// Its named volumes that hold data, as `NAMESPACE/NAME`.
+    var dataVolumes: [String] {
+        configuration.namedVolumes { volume in
+            if case .named(let name) = volume.source {
+                generatedVolumes?.contains(name) != true
+            } else {
+                false
+            }
+        }
+    }
 }
 
 extension AppliedWorkload {
@@ -30,7 +43,7 @@ extension AppliedWorkload {
         (spec.place, spec.schedule) = (configuration.place, configuration.schedule)
         spec.checks = configuration.programs.compactMap { ProgramChecks($0) }
         spec.keepsLog = configuration.log == nil
-        self.init(spec: spec, configuration: configuration)
+        self.init(spec: spec, configuration: configuration, generatedVolumes: [])
     }
 
     /// As an order carries it: with the typed config, and with its text for people and for hosts of earlier releases.

@@ -53,6 +53,11 @@ struct Apply: Verb {
         var applied = try AppliedFiles(
             files, trustDomain: trustDomain, options: compose, place: paths, runsCommands: true)
         try applied.compose?.refuse()
+        if case let problems = ReservedNamespace.problems(of: applied.workloads),
+            let file = problems.first?.file
+        {
+            throw ConfigurationFailure(file: file, problems: problems)
+        }
         try applied.compose?.refuseStrangers(in: paths)
         try applied.alerts?.refuse(options.place, isTrial: diff)
         try OwnedNames.refuse(
@@ -62,11 +67,10 @@ struct Apply: Verb {
         }
         try applied.manifests?.prepare(in: paths, isTrial: diff)
         try applied.takeImages(in: paths, pulls: !diff, isAnew: pull)
+        applied.noteIgnoredSettings(isInDomain: guests != 0 || DomainHosts.couldTakePart(paths), paths)
         let needs = try AppliedNeeds(applied.workloads, in: paths)
         let workloads = try AppliedSites.complete(
             AppliedPlaces.complete(applied.workloads, on: host), options.place)
-        // A first runner moves this user's node, and so comes before that is waited for.
-        if guests != 0 { _ = try RunnerClient.started(options.place) }
         let invitation = try guests == 0 ? nil : Apply.invite(guests, options)
         let deployment = try Deployment(
             workloads, options.place, trustDomain: trustDomain, isTrial: diff, hasGuests: invitation != nil)
@@ -78,14 +82,18 @@ struct Apply: Verb {
         let alertNotes = try applied.alerts?.carryOut(options.place, isTrial: diff, &outcomes) ?? []
         // Images of versions before the last are of no more use.
         if !diff, pull || build { try? ImageStore(paths: paths).clean() }
-        let advice = !diff && (deployment.isNew || applied.alerts != nil) ? Comeback().advice : nil
+        let advice =
+            !diff && invitation == nil && (deployment.isNew || applied.alerts != nil)
+            ? Comeback().advice : nil
         var answer = outcomes.answer(json: options.json)
         answer.warning =
             (invitation?.warning ?? "") + Apply.notes(applied)
             + (deployment.notes + linking + alertNotes).map { Table.visible($0) + "\n" }.joined()
             + (needs.notes + (applied.compose?.leftovers(in: paths) ?? [])
             + HostLimits.notes(on: workloads.map(\.configuration))
-            + TakeoverReport.notes(on: workloads.map(\.spec), paths)).map { Table.visible($0) + "\n" }
+            + TakeoverReport.notes(on: workloads.map(\.spec), paths) + applied.warnings).map {
+                Table.visible($0) + "\n"
+            }
             .joined() + answer.warning
             + (advice.map { "note: \($0)\n" } ?? "")
         if let invitation { answer.text += "\n" + invitation.text }

@@ -2,6 +2,7 @@
 //
 // The orders are the domain's where this host may operate it for that name, and else for this host alone.
 
+import Applications
 import Placement
 import Primitives
 import SidecarProtocol
@@ -65,16 +66,20 @@ struct Deployment {
             if isTrial { shared = sharing.subjects } else { try sharing.carryOut() }
         }
         if !operated.isEmpty { orphans = try hosts[.domain]?.orphans() ?? [] }
+        var homes = VolumeHomes(
+            standing: try hosts[.domain]?.placed().works ?? [], applied: workloads.map(\.dataVolumes))
+        var keys = BackupKeyChoice(applied: workloads.map(\.spec), place.paths)
         for var workload in Need.sorted(workloads, by: \.spec) {
             let name = workload.spec.workload
             let scope: OrderScope = operated.contains(name) ? .domain : .host
             let standing = try hosts[scope]?.order(of: name)?.spec ?? hosts[.host]?.order(of: name)?.spec
-            try BackupKey.settle(&workload.spec, after: standing, isTrial: isTrial, place.paths)
+            if let standing { noteCoveredVolumes(of: standing, by: workload, place.paths) }
+            try keys.settle(&workload.spec, after: standing, isTrial: isTrial)
             let parts = AppliedPlaces.parts(of: workload, after: standing, in: scope, place.paths)
             for part in parts {
                 let former =
                     try shared[part.spec.workload] ?? hosts[scope]?.order(of: part.spec.workload)?.subject
-                steps.append(try step(part, after: former, in: scope))
+                steps.append(try step(part, after: former, in: scope, &homes))
             }
             // Beside a gateway a former door is passed over, and is there for a way back.
             if parts.count == 1, parts[0].spec.published.isEmpty,
@@ -100,6 +105,21 @@ struct Deployment {
         }
     }
 
+    /// A mount at the path of an image's volume hides the data that the instances have there.
+    private mutating func noteCoveredVolumes(
+        of former: WorkloadSpec, by workload: AppliedWorkload, _ paths: MeshPaths
+    ) {
+        let mounts = workload.configuration.images.flatMap(\.volumes)
+        let shared = workload.compose?.imageVolumes.map(\.target) ?? []
+        guard let before = former.typed, mounts != before.images.flatMap(\.volumes) else { return }
+        for case .declaredByImage(let target) in UnnamedMount.all(of: before, former.images, paths)
+        where mounts.contains(where: { $0.target == target }) && !shared.contains(target) {
+            notes.append(
+                "warning: \(former.workload): the new mount at \(target) hides the data that it had there; mesh rollback"
+                    + " returns to it, and mesh rm sets it aside (docs/DATA.md)")
+        }
+    }
+
     private mutating func noteOwn(_ names: [WorkloadName]) {
         guard let domain = hosts[.domain], !names.isEmpty else { return }
         notes.append(
@@ -114,7 +134,8 @@ struct Deployment {
     }
 
     private func step(
-        _ applied: AppliedWorkload, after former: PlacementOrder.Subject?, in scope: OrderScope
+        _ applied: AppliedWorkload, after former: PlacementOrder.Subject?, in scope: OrderScope,
+        _ homes: inout VolumeHomes
     ) throws -> Step {
         var workload = applied
         var (old, isStopped, turn): (WorkloadSpec?, Bool, UInt64) = (nil, false, 0)
@@ -122,7 +143,7 @@ struct Deployment {
             (old, isStopped, turn) = (spec, stopped, last)
         }
         if scope == .domain, let domain = hosts[.domain] {
-            try ExclusiveHome.settle(&workload.spec, former: old, domain)
+            try ExclusiveHome.settle(&workload.spec, former: old, &homes, domain)
         }
         workload.spec.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
         let change = SpecChange(from: old, to: workload, trustDomain: trustDomain)
@@ -137,8 +158,10 @@ struct Deployment {
     }
 
     /// Nil unless the former spec serves now. A job doesn't: its former version would run once more, and count as completed.
+    /// A spec with frozen files has none either, since a host of an earlier release would write them over the data.
     private func fallback(of step: Step, to former: WorkloadSpec) throws -> PlacementOrder.Subject? {
         guard !former.isOutline, !former.schedule.isSet, !step.spec.schedule.isSet,
+            former.frozenVolumes.isEmpty,
             let hosts = hosts[step.scope],
             try hosts.view().progress(of: step.name, in: step.scope).running.contains(where: {
                 $0.claim.standing == .ready

@@ -37,6 +37,9 @@ struct HostsBackup: Verb {
         try sealed.write(label.encoded())
         let groups = HostsBackup.volumesInUse(paths)
         var doubts: [String] = []
+        let broken = KeptVolume.all(in: paths).filter { FileStatus($0.folder) == nil }.map {
+            Table.visible("mesh: the backup lacks \($0.title), which is a link that leads nowhere") + "\n"
+        }
         if try pack(words(paths, besides: groups.flatMap { $0 }), into: sealed).contains("./volumes/") {
             doubts.append("files of volumes changed meanwhile")
         }
@@ -44,7 +47,7 @@ struct HostsBackup: Verb {
         for volumes in groups {
             let moment = VolumeMoment(of: volumes, paths)
             let place = "--transform=s,^,./volumes/\(volumes[0].namespace)/,S"
-            try pack([place, "--directory", moment.folder, "--"] + volumes.map(\.name), into: sealed)
+            try pack([place, "--directory", moment.folder, "--"] + moment.members, into: sealed)
             if let doubt = moment.doubt {
                 doubts.append("a database may not start from \(volumes[0].title): \(doubt)")
             }
@@ -59,17 +62,19 @@ struct HostsBackup: Verb {
             "host \(label.host) is in \(file), \(Amount.bytes(size)); keep it and its passphrase elsewhere"
         return Answer(
             text: (options.json ? "\(facts)" : Table.visible(text)) + "\n",
-            warning: doubts.map {
-                Table.visible("mesh: \($0); stop the programs that write them first") + "\n"
-            }.joined())
+            warning: broken.joined()
+                + doubts.map {
+                    Table.visible("mesh: \($0); stop the programs that write them first") + "\n"
+                }.joined())
     }
 
-    /// Volumes that programs write to now; those of one program are together.
+    /// Volumes that programs write to now; those of one program are together. Linked ones count too, since the archive of
+    /// the state folder would hold only the link.
     private static func volumesInUse(_ paths: MeshPaths) -> [[KeptVolume]] {
         var groups: [(launches: Set<pid_t>, volumes: [KeptVolume])] = []
         for volume in KeptVolume.all(in: paths) {
             let launches = Set(VolumeWriters(of: [volume.title], in: paths).launches)
-            guard !launches.isEmpty else { continue }
+            guard !launches.isEmpty || volume.isLinked else { continue }
             let joined = groups.filter { !$0.launches.isDisjoint(with: launches) }
             groups.removeAll { !$0.launches.isDisjoint(with: launches) }
             groups.append((launches.union(joined.flatMap(\.launches)), joined.flatMap(\.volumes) + [volume]))

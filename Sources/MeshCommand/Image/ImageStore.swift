@@ -25,6 +25,13 @@ struct ImageStore {
     /// All that are here, by their names.
     func images() -> [StoredImage] { images(in: paths.imageNamesFolder) }
 
+    /// The paths that any image here declares as volumes.
+    var declaredTargets: [String] {
+        (images() + images(in: paths.pinnedImagesFolder)).flatMap(\.volumes).compactMap {
+            try? ConfigurationGrammar.volumeTarget($0)
+        }
+    }
+
     private func images(in folder: String) -> [StoredImage] {
         entries(of: folder).filter { !$0.contains(".") }.compactMap {
             let bytes = try? FileContent.read("\(folder)/\($0)", atMost: Limits.imageDocumentBytesMaximum)

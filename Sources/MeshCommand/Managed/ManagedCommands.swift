@@ -32,8 +32,8 @@ struct Rm: Verb {
     static let configuration = CommandConfiguration(
         commandName: "rm", abstract: "Stop a managed workload, and remove it.",
         discussion: """
-            The file that it was applied from stays, and so do its output (mesh logs) and its \
-            data at state.mesh. Exit codes: 0 it is gone; 1 there is none of that name.
+            The file that it was applied from stays, and so do its output (mesh logs), its \
+            volumes (mesh volume list) and its data at state.mesh. Exit codes: 0 it is gone; 1 there is none of that name.
             """)
 
     @OptionGroup var subjects: ManagedNames

@@ -46,7 +46,8 @@ struct ManagedNames: ParsableArguments {
 
     /// Those of `shop/*`, or of a file.
     private static func group(_ name: String, among sources: [WorkloadName: String]) -> [WorkloadName] {
-        let sources = sources.filter { !IdentityPattern.meshOwn.matches($0.key) }
+        let intruders = ReservedNamespace.intruders(among: sources)
+        let sources = sources.filter { !$0.key.isHidden(besides: intruders) }
         if name.hasSuffix("/*") { return sources.keys.filter { $0.namespace == name.dropLast(2) }.sorted() }
         guard let path = realpath(name, nil) else { return [] }
         defer { free(path) }

@@ -4,6 +4,8 @@ import Placement
 import SidecarProtocol
 
 struct ManagedOutcomes {
+    /// See `ReservedNamespace`.
+    var intruders: Set<WorkloadName> = []
     private var lines: [String] = []
     private var failures: [String] = []
     private var members: [JSON] = []
@@ -16,7 +18,7 @@ struct ManagedOutcomes {
 
     /// mesh's own workloads belong to others, and are told only where they fail.
     mutating func add(_ workload: WorkloadName, _ outcome: String, on hosts: [String] = []) {
-        guard !IdentityPattern.meshOwn.matches(workload) else { return }
+        guard !workload.isHidden(besides: intruders) else { return }
         lines.append("\(workload): \(Table.visible(outcome))\n")
         members.append(
             .object([

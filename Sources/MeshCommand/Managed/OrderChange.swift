@@ -51,6 +51,7 @@ enum OrderChange {
             }
         }
         var outcomes = ManagedOutcomes()
+        outcomes.intruders = ReservedNamespace.intruders(among: sources)
         try single.restart(by: runner, &outcomes)
         try carryOut(alone, own, isGroup: alone.count > subjects.names.count, &outcomes)
         if let domain, !placed.isEmpty {

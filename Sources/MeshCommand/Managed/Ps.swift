@@ -29,10 +29,13 @@ struct Ps: Verb {
         if wide, let hosts = try DomainHosts(runner) {
             try hosts.waitUntilHeard()
             runner.keepAnswers()
-            let stopped = try hosts.placed().works.filter { !$0.isWanted }.map(\.workload)
+            let works = try hosts.placed().works
+            let intruders = ReservedNamespace.intruders(among: works)
             let list = WideList(
                 hosts: try hosts.all(), waiting: try WaitingWork.all(hosts),
-                stopped: stopped.filter { !IdentityPattern.meshOwn.matches($0) })
+                stopped: works.filter { !$0.isWanted && !$0.workload.isHidden(besides: intruders) }.map(
+                    \.workload),
+                intruders: intruders)
             return Answer(
                 text: options.json ? "\(list.json)\n" : list.text, exitCode: list.waiting.isEmpty ? 0 : 1)
         }

@@ -21,9 +21,9 @@ struct PsRow {
         let files = Dictionary(((try? view.domain?.placed().works) ?? []).map { ($0.workload, $0.source) }) {
             $1
         }
-        let now = WallTime.current()
+        let (now, intruders) = (WallTime.current(), ReservedNamespace.intruders(among: files))
         let told = others.flatMap { other in
-            instances(of: other.hostStatus, at: now).map { kept in
+            instances(of: other.hostStatus, intruders, at: now).map { kept in
                 var row = PsRow(kept: kept, host: other.hostStatus.host, isLost: !other.isAlive)
                 row.kept.source =
                     other.hostStatus.details.own.contains(kept.workload) ? "" : files[kept.workload] ?? ""
@@ -49,12 +49,14 @@ struct PsRow {
     }
 
     /// Hosts of earlier releases have their claims alone.
-    private static func instances(of status: HostStatus, at now: WallTime) -> [ManagedWorkload] {
+    private static func instances(of status: HostStatus, _ intruders: Set<WorkloadName>, at now: WallTime)
+        -> [ManagedWorkload]
+    {
         let told = status.details.instances?.map { $0.row(at: now) } ?? []
         let slots = Set(told.map(\.slot))
         return told
             + status.claims.filter {
-                !slots.contains($0.key) && !IdentityPattern.meshOwn.matches($0.key.workload)
+                !slots.contains($0.key) && !$0.key.workload.isHidden(besides: intruders)
             }.map { slot, claim in
                 let state: ManagedWorkload.State =
                     claim.standing == .completed ? .ended : claim.standing == .ending ? .ending : .running

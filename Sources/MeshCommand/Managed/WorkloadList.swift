@@ -16,7 +16,10 @@ struct WorkloadList {
         rows = try scopes[0].runner.list()
         for hosts in scopes { try add(hosts) }
         // mesh's own workloads are shown where something is the matter with them.
-        rows = rows.filter { !IdentityPattern.meshOwn.matches($0.workload) || $0.state == .waiting }
+        var works: [PlacedList.Work] = []
+        for hosts in scopes { works += try hosts.placed().works }
+        let intruders = ReservedNamespace.intruders(among: works)
+        rows = rows.filter { !$0.workload.isHidden(besides: intruders) || $0.state == .waiting }
             .sorted { $0.slot < $1.slot }
     }
 

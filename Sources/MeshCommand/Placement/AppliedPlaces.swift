@@ -21,10 +21,7 @@ enum AppliedPlaces {
                 workload.spec.place.conditions.append(
                     PlaceSettings.Condition(label: "host", value: host, isWanted: true))
             }
-            workload.spec.volumes = configuration.images.flatMap(\.volumes).compactMap { volume in
-                guard case .named(let name) = volume.source else { return nil }
-                return "\(configuration.workload.namespace)/\(name)"
-            }
+            workload.spec.volumes = configuration.namedVolumes()
             if configuration.image.name.isEmpty {
                 workload.spec.programs =
                     ([configuration.command] + configuration.programs.filter { !$0.hasImage }.map(\.command))
@@ -57,16 +54,20 @@ enum AppliedPlaces {
         return workload
     }
 
-    /// What another host lacks comes along, where it is small; of the rest it is said that it has to be there.
+    /// Generated volumes and read-only files come along, where they are small. Other paths have to be on the host. A named volume
+    /// with data never travels in an order, also if this workload only reads it.
     private static func carrying(_ applied: AppliedWorkload, _ paths: MeshPaths) -> AppliedWorkload {
         var workload = applied
         workload.spec.paths += workload.configuration.devices.map(\.onHost)
         guard !workload.configuration.images.isEmpty else { return workload }
         workload.spec.orderImages()
         var room = carriedBytesMaximum
-        carry(&workload.configuration.image.volumes, of: &workload.spec, paths, &room)
+        let generated = applied.generatedVolumes
+        carry(&workload.configuration.image.volumes, generated, of: &workload.spec, paths, &room)
         for index in workload.configuration.programs.indices {
-            carry(&workload.configuration.programs[index].image.volumes, of: &workload.spec, paths, &room)
+            carry(
+                &workload.configuration.programs[index].image.volumes, generated, of: &workload.spec, paths,
+                &room)
         }
         // Only relative paths are seen from there.
         if !workload.configuration.images.flatMap(\.volumes).contains(where: { volume in
@@ -78,24 +79,25 @@ enum AppliedPlaces {
     }
 
     private static func carry(
-        _ volumes: inout [Volume], of spec: inout WorkloadSpec, _ paths: MeshPaths, _ room: inout Int
+        _ volumes: inout [Volume], _ generated: Set<String>?, of spec: inout WorkloadSpec, _ paths: MeshPaths,
+        _ room: inout Int
     ) {
         let namespace = spec.workload.namespace
         for (index, volume) in volumes.enumerated() {
             switch volume.source {
             case .memory: continue
             case .named(let name):
-                let place = paths.volumeFolder(name, of: namespace)
-                // Of folders only those that mesh apply has written, and nobody changes.
-                let found =
-                    volume.isReadOnly
-                    ? files(place, as: name, &room) : file(place, as: name, &room).map { [$0] }
-                guard let found else { continue }
+                var left = room
+                guard volume.isReadOnly, generated?.contains(name) != false,
+                    let found = files(paths.volumeFolder(name, of: namespace), as: name, &left),
+                    GeneratedVolume.isOne(name, with: found)
+                else { continue }
+                room = left
                 spec.files += found.filter { !spec.files.contains($0) }
                 spec.volumes.removeAll { $0 == "\(namespace)/\(name)" }
             case .path(let path):
                 let whole = path.hasPrefix("/") ? path : "\(spec.folder)/\(path)"
-                let name = "file-" + Array(SHA256.hash(Array(whole.utf8)).prefix(8)).hex
+                let name = GeneratedVolume.name(ofFile: whole)
                 // What the program may change is changed where it lies.
                 guard volume.isReadOnly, let file = file(whole, as: name, &room) else {
                     spec.paths.append(whole)

@@ -13,13 +13,16 @@ enum ExclusiveHome {
         spec.place.count != .eachHost && (spec.place.isExclusive || !spec.volumes.isEmpty)
     }
 
-    /// Names the host of a spec that needs one: as it was, or the one with the fewest workloads.
-    static func settle(_ spec: inout WorkloadSpec, former: WorkloadSpec?, _ hosts: DomainHosts) throws {
+    /// Names the host of a spec that needs one: that of its data, the former one, or the one with the fewest workloads.
+    static func settle(
+        _ spec: inout WorkloadSpec, former: WorkloadSpec?, _ homes: inout VolumeHomes, _ hosts: DomainHosts
+    ) throws {
         guard isNeeded(by: spec) else { return }
         spec.place.isExclusive = true
         let all = try hosts.all()
-        spec.place.data.epoch =
-            former?.place.data.epoch ?? VolumeGroup.highestEpoch(of: spec.volumes, all.map(\.hostStatus))
+        let highest = VolumeGroup.highestEpoch(of: spec.volumes, all.map(\.hostStatus))
+        let epoch = former?.place.data.epoch ?? 0
+        spec.place.data.epoch = former?.volumes.isEmpty == false ? epoch : max(epoch, highest)
         spec.place.data.leaseOrigin = former?.place.data.leaseOrigin
         let other = former == nil ? all.first { $0.hostStatus.details.own.contains(spec.workload) } : nil
         if let other {
@@ -31,12 +34,47 @@ enum ExclusiveHome {
             host.isAlive && host.hostStatus.claims.keys.contains { $0.workload == spec.workload }
         }
         let known = [former?.place.home, holder?.hostStatus.host].compactMap { $0 }
-        let kept = known.first { name in
+        spec.place.home =
+            try homeOfNewVolumes(of: spec, former: former, homes, hosts) ?? firstFit(known, for: spec, all)
+            ?? choose(for: spec, after: former?.place.home ?? "", hosts)
+        homes.note(spec.volumes, on: spec.place.home)
+    }
+
+    private static func firstFit(_ names: [String], for spec: WorkloadSpec, _ all: [DomainHosts.Host])
+        -> String?
+    {
+        names.first { name in
             all.contains {
                 $0.hostStatus.host == name && spec.place.conditions.allSatisfy($0.hostStatus.meets)
             }
         }
-        spec.place.home = try kept ?? choose(for: spec, after: former?.place.home ?? "", hosts)
+    }
+
+    /// A workload goes to the data of the volumes that it gains. On another host it would begin a second volume of that name.
+    ///
+    /// - Returns: nil where those volumes leave the choice open.
+    private static func homeOfNewVolumes(
+        of spec: WorkloadSpec, former: WorkloadSpec?, _ homes: VolumeHomes, _ hosts: DomainHosts
+    ) throws -> String? {
+        let added = spec.volumes.filter { former?.volumes.contains($0) != true }
+        guard !added.isEmpty else { return nil }
+        let all = try hosts.all()
+        if homes.hosts(of: added) != nil {
+            guard let common = homes.hosts(of: spec.volumes), !common.isEmpty else {
+                throw homes.refusal(of: spec)
+            }
+            let own = common.filter { $0 == former?.place.home }
+            return try firstFit(own.sorted() + common.sorted(), for: spec, all)
+                ?? choose(for: spec, after: common.min() ?? "", hosts)
+        }
+        guard added.count == spec.volumes.count else { return nil }
+        if let there = try dataHome(of: spec, after: "", all, hosts) { return there }
+        // A later workload of this apply needs these volumes beside others.
+        var whole = spec
+        whole.volumes = homes.group(of: spec.volumes)
+        guard whole.volumes.count > Set(spec.volumes).count else { return nil }
+        return homes.hosts(of: whole.volumes).flatMap { firstFit($0.sorted(), for: spec, all) }
+            ?? (try? dataHome(of: whole, after: "", all, hosts))
     }
 
     /// - Parameters:
@@ -122,8 +160,10 @@ enum ExclusiveHome {
     }
 
     /// Gives what runs only there another host; what no other can have stays.
-    static func empty(_ host: String, _ hosts: DomainHosts) throws {
-        try GroupMove.empty(host, hosts)
+    ///
+    /// - Returns: a line for each move that has failed.
+    static func empty(_ host: String, _ hosts: DomainHosts) throws -> [String] {
+        let failures = try GroupMove.empty(host, hosts)
         for name in try HostDuty.claims(of: host, hosts) {
             guard let order = try hosts.order(of: name),
                 case .run(var spec, let isStopped, let turn) = order.subject, spec.place.home == host,
@@ -133,5 +173,6 @@ enum ExclusiveHome {
             spec.place.home = home
             try hosts.send(.run(spec, isStopped: isStopped, turn: turn))
         }
+        return failures
     }
 }

@@ -74,11 +74,10 @@ struct OwnedNames {
     static func refuse(volumesOf configuration: WorkloadConfiguration, _ place: PlaceOptions) throws {
         guard let runner = try RunnerClient.ofKept(place), let hosts = try DomainHosts(runner) else { return }
         let name = configuration.workload
-        let volumes = configuration.images.flatMap(\.volumes).contains { volume in
-            if case .named = volume.source { !volume.isReadOnly } else { false }
-        }
-        let work = try hosts.placed().works.first { $0.workload == name }
-        guard volumes, let work, !work.home.isEmpty, !work.volumes.isEmpty else { return }
+        guard let work = try hosts.placed().works.first(where: { $0.workload == name }), !work.home.isEmpty,
+            configuration.namedVolumes().contains(where: work.volumes.contains)
+                || !configuration.writtenVolumes.isEmpty && !work.volumes.isEmpty
+        else { return }
         guard try !runner.list().contains(where: { $0.workload == name }),
             ImageHost.ownName(place.paths) != work.home
         else { return }

@@ -8,10 +8,12 @@ struct WideList {
     /// What no host runs that answers.
     let waiting: [WaitingWork]
     let stopped: [WorkloadName]
+    /// See `ReservedNamespace`.
+    var intruders: Set<WorkloadName> = []
 
     var text: String {
         var workloads = Table(["WORKLOAD", "HOST", "STATE"])
-        for (slot, host, claim) in claims where slot.workload.namespace != "mesh" {
+        for (slot, host, claim) in claims where !slot.workload.isHidden(besides: intruders) {
             workloads.add([slot.description, host.hostStatus.host, WideList.state(claim, host)])
         }
         for work in unclaimed {

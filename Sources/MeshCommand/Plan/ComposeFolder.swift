@@ -164,7 +164,7 @@ struct ComposeFolder {
         return String(cString: current) + "/" + path
     }
 
-    private static func environment() -> [String: String] {
+    static func environment() -> [String: String] {
         var variables: [String: String] = [:]
         guard var next = mesh_environment() else { return [:] }
         while let entry = next.pointee {

@@ -27,17 +27,19 @@ struct Plan: Verb {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
-        let applied = try AppliedFiles(
+        var applied = try AppliedFiles(
             files, trustDomain: domain.trustDomain, options: compose, place: options.place.paths)
+        applied.noteIgnoredSettings(
+            isInDomain: DomainHosts.couldTakePart(options.place.paths), options.place.paths)
         let refusals = (applied.compose?.refusals ?? []) + (applied.manifests?.refusals ?? [])
-        let zones = PlanReport.unknownZones(applied)
-        let exitCode: Int32 = refusals.isEmpty && zones.isEmpty ? 0 : 2
+        let problems = PlanReport.problems(applied)
+        let exitCode: Int32 = refusals.isEmpty && problems.isEmpty ? 0 : 2
         if options.json { return Answer(text: "\(PlanReport.json(applied))\n", exitCode: exitCode) }
         var text = PlanReport.text(applied)
-        guard zones.isEmpty else {
+        guard problems.isEmpty else {
             return Answer(
                 text: SecretSources.masked(text) + "\n"
-                    + zones.map { Table.visible("\($0.file ?? ""): refused: \($0.error)") + "\n" }.joined(),
+                    + problems.map { Table.visible("\($0.file ?? ""): refused: \($0.error)") + "\n" }.joined(),
                 exitCode: exitCode)
         }
         let places = try AppliedPlaces.complete(applied.workloads, on: nil).map(\.spec)
@@ -52,22 +54,23 @@ struct Plan: Verb {
         }
         let limits =
             HostLimits.notes(on: applied.workloads.map(\.configuration))
-            + TakeoverReport.notes(on: places, options.place.paths)
+            + TakeoverReport.notes(on: places, options.place.paths) + applied.warnings
         if !limits.isEmpty { text += "\n" + limits.map { Table.visible($0) + "\n" }.joined() }
         return Answer(text: SecretSources.masked(text), exitCode: exitCode)
     }
 }
 
 enum PlanReport {
-    /// Workloads whose times can't be told on this host.
-    static func unknownZones(_ applied: AppliedFiles) -> [ConfigurationProblem] {
-        applied.workloads.compactMap { workload in
-            AppliedTimes.trouble(of: workload.configuration).map {
-                ConfigurationProblem(
-                    file: workload.spec.source, line: 1,
-                    ConfigurationError("\(workload.configuration.workload): \($0.what)", fix: $0.fix))
+    /// Workloads in mesh's own namespace, and those whose times can't be told on this host.
+    static func problems(_ applied: AppliedFiles) -> [ConfigurationProblem] {
+        ReservedNamespace.problems(of: applied.workloads)
+            + applied.workloads.compactMap { workload in
+                AppliedTimes.trouble(of: workload.configuration).map {
+                    ConfigurationProblem(
+                        file: workload.spec.source, line: 1,
+                        ConfigurationError("\(workload.configuration.workload): \($0.what)", fix: $0.fix))
+                }
             }
-        }
     }
 
     // MARK: Text
@@ -131,7 +134,7 @@ enum PlanReport {
         switch fate {
         case .asWritten: 0
         case .otherwise: 1
-        case .withoutEffect: 2
+        case .withoutEffect, .ignored: 2
         case .refused: 3
         }
     }
@@ -141,6 +144,7 @@ enum PlanReport {
         case .asWritten: "as written"
         case .otherwise(let how): "otherwise: \(how)"
         case .withoutEffect(let why): "without effect: \(why.text)"
+        case .ignored(let what, let fix): "without effect: \(what); \(fix)"
         case .refused(let what, let fix): "refused: \(what); \(fix)"
         }
     }
@@ -176,7 +180,7 @@ enum PlanReport {
             + (applied.manifests?.findings ?? [])
         let notes =
             (applied.compose?.plan.project.missing ?? []) + (applied.compose?.plan.offers ?? [])
-            + unknownZones(applied).map { FileNote($0.line, $0.error, file: $0.file) }
+            + problems(applied).map { FileNote($0.line, $0.error, file: $0.file) } + applied.gaps
         return .object([
             "lines": .list(findings.map(line)),
             "notes": .list(
@@ -219,7 +223,8 @@ enum PlanReport {
         case .asWritten: break
         case .otherwise(let how): what = .text(how)
         case .withoutEffect(let why): what = .text(why.text)
-        case .refused(let why, let instead): (what, fix) = (.text(why), .text(instead))
+        case .ignored(let why, let instead), .refused(let why, let instead):
+            (what, fix) = (.text(why), .text(instead))
         }
         let names = ["as written", "otherwise", "without effect", "refused"]
         return .object([

@@ -44,7 +44,7 @@ enum ExposedSecrets {
         let images: [ImageSettings] = (typed.map { [$0.image] } ?? []) + programs.map(\.image)
         let set: [String] = spec.environment + images.flatMap(\.environment) + programs.flatMap(\.environment)
         let variables: [String] = set.map { String($0.prefix { $0 != "=" }) }
-        let volumes = Set(spec.files.map { String($0.name.prefix { $0 != "/" }) })
+        let volumes = Set(spec.files.map(\.volume))
         let files: [String] = images.flatMap(\.volumes).compactMap { volume in
             guard case .named(let name) = volume.source, volumes.contains(name) else { return nil }
             return volume.target

@@ -19,7 +19,7 @@ enum AppliedSites {
                 do { return try completed(site, of: workload, place.paths) } catch {
                     let complaint = Complaint(error)
                     try refuse(workload, "the site \(site.names[0]): \(complaint.what)", fix: complaint.fix)
-                    return nil
+                    return site.isGuarded ? site.closed : nil
                 }
             }
             workloads[index].spec.place.sites = sites
@@ -36,10 +36,12 @@ enum AppliedSites {
             try refuse(workloads[index], conflict.complaint.what, fix: conflict.complaint.fix)
             // Its order would take the name from the other one, if its own name comes first.
             if !names.contains(conflict.other) {
-                workloads[index].spec.place.sites.removeAll { $0 == conflict.site }
+                workloads[index].spec.place.sites = workloads[index].spec.place.sites.compactMap { site in
+                    site != conflict.site ? site : site.isGuarded ? site.closed : nil
+                }
             }
         }
-        for call in routes.flatMap({ [$0.call, $0.login].compactMap { $0 } }) {
+        for call in routes.filter({ !$0.site.isClosed }).flatMap({ [$0.call, $0.login].compactMap { $0 } }) {
             guard let index = workloads.firstIndex(where: { $0.spec.workload == call.target }),
                 let port = call.port
             else { continue }

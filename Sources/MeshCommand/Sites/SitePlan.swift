@@ -37,6 +37,8 @@ struct SitePlan {
 
     private(set) var routes: [Route] = []
     private(set) var conflicts: [Conflict] = []
+    /// Closed sites, and guarded ones that are left out. They answer 403 at every port that other routes have opened.
+    private(set) var closures: [Route] = []
     /// The routes of each name. The first one says where its certificate comes from.
     private(set) var byName: [String: [Route]] = [:]
     /// Whether any of their workloads is to run.
@@ -52,7 +54,7 @@ struct SitePlan {
         }
         var uses: [UInt16: (isSecure: Bool, workload: WorkloadName)] = [:]
         var calls: Set<WorkloadConfiguration.Call> = []
-        for var route in all where mayServe(route.workload) {
+        for var route in all where mayServe(route.workload) && !route.site.isClosed {
             let wanted =
                 [(route.site.httpPort, false)] + (route.isPlain ? [] : [(route.site.httpsPort, true)])
             if let (port, _) = wanted.first(where: { uses[$0]?.isSecure == !$1 }),
@@ -77,6 +79,19 @@ struct SitePlan {
             for name in route.site.names { byName[name, default: []].append(route) }
             if !route.site.names.isEmpty { routes.append(route) }
         }
+        closures = all.filter(\.site.isGuarded).compactMap(closure)
+    }
+
+    /// For the names of a route that aren't served by it. Another workload that has the very same address keeps it.
+    private func closure(of route: Route) -> Route? {
+        var closure = Route(workload: route.workload, scope: route.scope, site: route.site.closed)
+        closure.site.names.removeAll { name in
+            (byName[name] ?? []).contains { other in
+                (other.site.path, other.site.isExact) == (route.site.path, route.site.isExact)
+                    && (other.workload != route.workload || other.site.isGuarded && !route.site.isClosed)
+            }
+        }
+        return closure.site.names.isEmpty ? nil : closure
     }
 
     private mutating func admits(_ route: Route, as name: String) -> Bool {

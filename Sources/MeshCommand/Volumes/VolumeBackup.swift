@@ -18,17 +18,27 @@ struct VolumeBackup: Verb {
         help: "The file; it is packed where its name ends in .gz, .zst or .xz. Without it, as backup: says.",
         completion: .file())
     var file: String?
+    @Flag(
+        help:
+            "Without a file: go on with a new repository, though the place has lost the one with the former backups."
+    )
+    var newRepository = false
     @OptionGroup var options: ReportOptions
+
+    func validate() throws {
+        guard file == nil || !newRepository else { throw ValidationError("--new-repository takes no file") }
+    }
 
     func answer() throws -> Answer {
         let paths = options.place.paths
         let volume = try KeptVolume.named(self.volume, in: paths)
         guard let file else { return try backUp(volume, paths) }
+        try volume.refuseBrokenLink()
         let moment = VolumeMoment(of: [volume], paths)
         defer { withExtendedLifetime(moment) {} }
-        let (folder, pause) = (moment.folder, moment.pauseMilliseconds)
+        let pause = moment.pauseMilliseconds
         var doubt = moment.doubt ?? ""
-        if try !pack(volume, from: folder, into: file), doubt.isEmpty {
+        if try !pack(volume, from: moment, into: file), doubt.isEmpty {
             doubt = "some files changed meanwhile"
         }
         var outcome = VolumeOutcome(volume, "is in \(file), \(Amount.bytes(FileStatus(file)?.size))")
@@ -53,19 +63,19 @@ struct VolumeBackup: Verb {
                 "no service of this host backs \(volume.title) up",
                 fix: "name a file, or write backup: into the service's", exitCode: 64)
         }
-        try backup.run(isForced: true)
+        try backup.run(isForced: true, acceptsNewRepository: newRepository)
         return VolumeOutcome(volume, "is backed up").answer(json: options.json)
     }
 
     /// - Returns: false where a file has changed meanwhile.
-    private func pack(_ volume: KeptVolume, from folder: String, into file: String) throws -> Bool {
+    private func pack(_ volume: KeptVolume, from moment: VolumeMoment, into file: String) throws -> Bool {
         let draft = "\(file).\(getpid())"
         let packing =
             ["gz": "--gzip", "tgz": "--gzip", "zst": "--zstd", "xz": "--xz"]
             .first { file.hasSuffix("." + $0.key) }.map { [$0.value] } ?? []
         let run = try InsideRun.run(
             ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs"] + packing
-                + ["--force-local", "--file", draft, "--directory", folder, "--", volume.name])
+                + ["--force-local", "--file", draft, "--directory", moment.folder, "--"] + moment.members)
         guard run.hasSucceeded || run.status >> 8 == 1 else {
             unlink(draft)
             throw Complaint(

@@ -7,16 +7,29 @@ enum VolumeChecks {
     static func findings(_ paths: MeshPaths) -> [Finding] {
         let hostStatuses = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
         let own = ImageHost.ownName(paths)
-        return ((try? VolumeGroup.known(paths)) ?? []).flatMap { group -> [Finding] in
-            let volume = group.volumes[0]
-            let record =
-                group.home.isEmpty || group.home == own
-                ? VolumeRecords(paths: paths).record(of: volume)
-                : hostStatuses.first { $0.host == group.home }?.details.record(of: volume)
-            return (group.copies > 1 ? [copies(group, hostStatuses, record?.trouble ?? "")] : [])
-                + takeover(group, paths)
-                + (group.backupOwner == nil ? [] : [backups(group, record?.backups ?? .init(), paths)])
-        }
+        return volumesAside(paths)
+            + ((try? VolumeGroup.known(paths)) ?? []).flatMap { group -> [Finding] in
+                let volume = group.volumes[0]
+                let record =
+                    group.home.isEmpty || group.home == own
+                    ? VolumeRecords(paths: paths).record(of: volume)
+                    : hostStatuses.first { $0.host == group.home }?.details.record(of: volume)
+                return (group.copies > 1 ? [copies(group, hostStatuses, record?.trouble ?? "")] : [])
+                    + takeover(group, paths)
+                    + (group.backupOwner == nil ? [] : [backups(group, record?.backups ?? .init(), paths)])
+            }
+    }
+
+    private static func volumesAside(_ paths: MeshPaths) -> [Finding] {
+        let failures = LeftChanges.sweep(paths).map { Finding.bad("volumes", $0.what, fix: $0.fix) }
+        let names = KeptVolume.all(in: paths).map(\.title).filter { $0.contains("@") }
+        guard let first = names.first else { return failures }
+        let more = names.count > 1 ? " and \(names.count - 1) more are" : " is"
+        return failures + [
+            .note(
+                "volumes", "\(first)\(more) set aside, and no service has that data",
+                fix: "mesh volume backup reads such a volume, and mesh volume remove frees its room")
+        ]
     }
 
     private static func takeover(_ group: VolumeGroup, _ paths: MeshPaths) -> [Finding] {
@@ -52,6 +65,14 @@ enum VolumeChecks {
             + (BackupTrial.all(of: group, paths).isEmpty
                 ? ", without a start" : ", started from it \(ago(state.startTime))")
         if !state.trouble.isEmpty { return .bad("backups", text, fix: state.trouble) }
+        // The next backup would find it, which may be a day later.
+        if state.hasRepository, settings.repository.hasPrefix("/"),
+            group.home.isEmpty || group.home == ImageHost.ownName(paths),
+            FileStatus(settings.repository + "/config") == nil,
+            let loss = try? BackupPlace(settings, of: group, paths).loss(nil)
+        {
+            return .bad("backups", text, fix: loss.description)
+        }
         if settings.host == group.home {
             return .note("backups", text, fix: "they are on its own home, \(group.home): name another place")
         }

@@ -7,8 +7,8 @@ struct VolumeList: Verb {
         commandName: "list",
         abstract: "Show the volumes that mesh keeps, whose they are, and the ages of their copies.",
         discussion: """
-            In a domain also those on other hosts. A name with @ is a volume that was kept aside when its service went on \
-            elsewhere. Exit codes: 0 in any case.
+            In a domain also those on other hosts. A name with @ is a volume that was set aside when its service went on \
+            elsewhere, or was removed. Exit codes: 0 in any case.
             """)
 
     @OptionGroup var options: ReportOptions
@@ -24,6 +24,7 @@ struct VolumeList: Verb {
 
     func answer() throws -> Answer {
         let paths = options.place.paths
+        let warning = LeftChanges.sweep(paths).map { Table.visible("mesh: \($0)") + "\n" }.joined()
         let domain = DomainHosts.ofVolumes(paths)
         let (hosts, groups) = (try domain?.all() ?? [], try domain?.groups() ?? [])
         let own = ImageHost.ownName(paths) ?? ""
@@ -33,7 +34,12 @@ struct VolumeList: Verb {
             + hosts.filter { $0.hostStatus.host != own }.flatMap { host in
                 host.hostStatus.details.volumeRecords.map { (host.hostStatus.host, $0) }
             }
-        let rows = try rows(groups, held.map(\.record).filter(\.isCopy), own: own)
+        let aside = hosts.map(\.hostStatus).filter { $0.host != own }.flatMap { status in
+            status.volumes.filter { $0.contains("@") }.sorted().map {
+                Row(volume: $0, host: status.host, users: [])
+            }
+        }
+        let rows = try rows(groups, held.map(\.record).filter(\.isCopy), own: own) + aside
         let isWide = hosts.count > 1 || held.contains(where: \.record.isCopy)
         var table = Table(["VOLUME", ">SIZE", "USED BY"] + (isWide ? ["HOST", "COPIES"] : []))
         var (here, elsewhere, notes) = ([JSON](), [JSON](), "")
@@ -60,16 +66,18 @@ struct VolumeList: Verb {
             if row.folder == nil { elsewhere.append(facts) } else { here.append(facts) }
         }
         guard !options.json else {
-            return Answer(text: "\(JSON.object(["volumes": .list(here), "elsewhere": .list(elsewhere)]))\n")
+            let facts = JSON.object(["volumes": .list(here), "elsewhere": .list(elsewhere)])
+            return Answer(text: "\(facts)\n", warning: warning)
         }
-        return Answer(text: rows.isEmpty ? "No volume is stored here.\n" : table.text + notes)
+        return Answer(
+            text: rows.isEmpty ? "No volume is stored here.\n" : table.text + notes, warning: warning)
     }
 
     private func rows(_ groups: [VolumeGroup], _ copies: [VolumeRecord], own: String) throws -> [Row] {
         let paths = options.place.paths
         let kept = try RunnerClient(paths)?.list() ?? []
         var rows = KeptVolume.all(in: paths).map { volume in
-            let run = try? InsideRun.run(["du", "-sb", "--", volume.folder])
+            let run = try? InsideRun.run(["du", "-sbD", "--", volume.folder])
             return Row(
                 volume: volume.title, host: own,
                 users: volume.users(kept, in: paths).map(\.workload.description),

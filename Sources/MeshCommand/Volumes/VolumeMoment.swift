@@ -5,6 +5,8 @@ import SidecarProtocol
 final class VolumeMoment {
     /// Holds each volume under its name.
     private(set) var folder: String
+    /// The volumes as tar is to name them in that folder, so that it follows those that are links.
+    private(set) var members: [String]
     private(set) var pauseMilliseconds = 0
     /// Why the files are those in use, which may change while they are read; nil where nothing is wrong.
     private(set) var doubt: String?
@@ -12,6 +14,7 @@ final class VolumeMoment {
 
     init(of volumes: [KeptVolume], _ paths: MeshPaths) {
         folder = ComposeFolder.folder(of: volumes[0].folder)
+        members = volumes.map { $0.isLinked ? $0.name + "/." : $0.name }
         let titles = volumes.map(\.title)
         guard !VolumeWriters(of: titles, in: paths).launches.isEmpty else { return }
         do {
@@ -25,6 +28,7 @@ final class VolumeMoment {
             (folder, pauseMilliseconds) = (
                 try SnapshotUnpacking.unpack(own.folder), snapshot.pauseMilliseconds
             )
+            members = volumes.map(\.name)
         } catch { doubt = Complaint(error).what }
     }
 

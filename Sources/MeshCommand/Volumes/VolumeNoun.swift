@@ -70,6 +70,17 @@ struct KeptVolume {
         }
     }
 
+    /// Whether its owner has made it a link to a directory, as on a larger disk.
+    var isLinked: Bool {
+        FileStatus(folder, followsLink: false)?.isLink == true && FileStatus(folder)?.isFolder == true
+    }
+
+    /// A backup would lack the volume without a word.
+    func refuseBrokenLink() throws(Complaint) {
+        guard FileStatus(folder) == nil else { return }
+        throw Complaint("\(title) is a link that leads nowhere", fix: "mount the disk behind \(folder)")
+    }
+
     /// What is mounted there is another disk of somebody's, and no part of a volume that is replaced or removed.
     func refuseMounted() throws(Complaint) {
         guard let parent = realpath(ComposeFolder.folder(of: folder), nil) else { return }

@@ -35,6 +35,7 @@ package struct SpecDifference: Hashable, Sendable {
         if old.published != spec.published, !names.contains("publish") { names.append("publish") }
         if old.networks.filter(\.isNamed) != spec.networks.filter(\.isNamed) { names.append("networks") }
         if old.labels != spec.labels { names.append("labels") }
+        if old.ignoredSettings != spec.ignoredSettings { names.append("its warnings") }
         if old.patience != spec.patience { names.append("its stop timeout") }
         if old.health != spec.health, !names.contains("health") { names.append("health") }
     }

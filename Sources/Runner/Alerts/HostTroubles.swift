@@ -102,7 +102,9 @@ extension VolumeRecord.Backups {
     func lateness(_ settings: BackupSettings, appliedAt: WallTime, at now: WallTime) -> String? {
         let last =
             time == 0 ? "none was made yet" : "the last one is of \(WallTime(seconds: Int64(time)).rfc3339)"
-        guard trouble.isEmpty else { return "its \(isMade ? "trial" : "last try") has failed; \(last)" }
+        guard trouble.isEmpty else {
+            return "its \(isMade ? "trial or clean-up" : "last try") has failed; \(last)"
+        }
         var schedule = settings.schedule
         if !schedule.isSet { try? schedule.read("@daily") }
         let since = WallTime(seconds: Int64(max(time, foundTime)))

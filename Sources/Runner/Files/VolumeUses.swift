@@ -46,14 +46,19 @@ struct VolumeUses {
     static func survey(_ paths: MeshPaths, into facts: inout HostPlacer.Facts) {
         func names(_ folder: String) -> [String] { OwnFile.list(folder).filter { !$0.hasPrefix(".") } }
         let folder = paths.volumesFolder
-        facts.volumes = Set(
-            names(folder).flatMap { space in names("\(folder)/\(space)").map { "\(space)/\($0)" } })
+        let all = names(folder).flatMap { space in names("\(folder)/\(space)").map { "\(space)/\($0)" } }
+        let aside = all.filter { $0.contains("@") }.suffix(Limits.statusVolumesAsideMaximum)
+        facts.volumes = Set(all.filter { !$0.contains("@") } + aside)
         facts.details.copiesVolumes = true
         facts.details.volumeRecords = OwnFile.list(paths.volumeRecordsFolder).filter { !$0.contains(".") }
             .compactMap { name in
                 OwnFile.read("\(paths.volumeRecordsFolder)/\(name)", atMost: 1 << 16)
                     .flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
             }
+        for volume in facts.volumes
+        where facts.details.record(of: volume) == nil && access(paths.frozenMark(of: volume), F_OK) == 0 {
+            facts.volumes.remove(volume)
+        }
     }
 
     /// Another one once a volume has come or gone, or was filled anew.
@@ -67,6 +72,11 @@ struct VolumeUses {
     }
 
     private func folder(of volume: String) -> String { "\(paths.volumesFolder)/\(volume)" }
+}
+
+extension Limits {
+    /// A host's status names so many of the volumes that it has set aside. `mesh volume list` on that host has all.
+    static let statusVolumesAsideMaximum = 200
 }
 
 private enum FileFacts {

@@ -75,25 +75,26 @@ struct Launch {
         return max(0, number - 1)
     }
 
-    /// Removes what a workload that is forgotten has changed in its image's files. They may belong to ids that only
-    /// mesh-launch can speak for.
+    /// Gives up what an instance has changed in its image's files. `mesh` sets the volumes that the image declares aside, and
+    /// removes the rest (`LeftChanges`).
     func forgetChanges(of name: WorkloadName) {
-        let folder = "\(files.paths.keptChangesFolder(name))/\(instanceNumber(of: name))"
-        let over = "\(files.paths.imageChangesFolder)/over-\(getpid())-\(MonotonicTime.current().nanoseconds)"
+        let paths = files.paths
+        let folder = "\(paths.keptChangesFolder(name))/\(instanceNumber(of: name))"
+        let left =
+            "\(MeshPaths.leftChangesPrefix)\(name.namespace).\(name.name).\(UInt64.random(in: 0...(.max)))"
         // Aside at once: the next one of the name begins without them.
-        guard rename(folder, over) == 0 else { return }
+        guard rename(folder, "\(paths.imageChangesFolder)/\(left)") == 0 else { return }
+        let places = ["MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)"]
         // Nobody's child, since nobody waits for it.
-        if let child = spawn(
-            [program, "--inside-ids", "rm", "-rf", "--", over], environment, isDetached: true)
-        {
+        if let child = run(mesh: [MeshPaths.leftChangesVerb], with: places, isDetached: true) {
             waitpid(child, nil, 0)
         }
     }
 
     /// Starts one of `mesh`'s commands, whose complaints go to the runner's log.
-    func run(mesh words: [String], with variables: [String]) -> pid_t? {
+    func run(mesh words: [String], with variables: [String], isDetached: Bool = false) -> pid_t? {
         let mesh = program[..<(program.lastIndex(of: "/") ?? program.startIndex)] + "/mesh"
-        return spawn([String(mesh)] + words, Launch.merged([environment, variables]), isDetached: false)
+        return spawn([String(mesh)] + words, Launch.merged([environment, variables]), isDetached: isDetached)
     }
 
     private func spawn(_ words: [String], _ environment: [String], isDetached: Bool) -> pid_t? {

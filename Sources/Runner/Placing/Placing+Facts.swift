@@ -11,6 +11,7 @@ extension Placing {
     {
         if let due = store?.looksAt, due <= now {
             look(at: now)
+            markFrozenDirectories(keeper)
             for name in Set(keeper.kept.keys.map(\.workload)) { noteVolumes(of: name, keeper) }
         }
         var facts = facts
@@ -61,6 +62,7 @@ extension Placing {
             return "it wasn't invited to run \(spec.workload) (mesh invite --may-run)"
         }
         guard !spec.isOutline else { return "it has no key to its secrets yet" }
+        if let obstacle = obstacle(ofUntied: spec) { return obstacle }
         for path in spec.paths {
             if case .described? = try? Device(parsing: path) {
                 if let obstacle = devices.obstacle(to: path, paths) { return obstacle }

@@ -47,6 +47,8 @@ final class Placing {
     /// Nil for a host's own orders.
     var store: SharedStore?
     var reports = DomainReports()
+    /// Instances that read frozen files here, with the volume that those stand for.
+    var frozenReaders: [Slot: String] = [:]
     /// Workloads that this host runs by orders of its own, and so not for the domain.
     var ownNames: Set<WorkloadName> = [] { didSet { if ownNames != oldValue { isOutdated = true } } }
 

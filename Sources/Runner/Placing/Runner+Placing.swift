@@ -58,7 +58,11 @@ extension Runner {
             }
         }
         if placing.isHeard(at: now) { forgetStopped(placing, at: now) }
-        if placing.scope == .domain { fetchImages(placing, at: now) }
+        if placing.scope == .domain {
+            fetchImages(placing, at: now)
+            restartFrozenReaders(placing, at: now)
+            if placing.isHeard(at: now) { giveUpStrandedChanges(placing) }
+        }
         if handsOverUntil == nil { startUpdates(placing, at: now) }
         return !orders.isEmpty
     }
@@ -139,7 +143,7 @@ extension Runner {
     func store(_ spec: WorkloadSpec, as number: UInt32, by placement: InstanceSupervisor.Placement)
         throws(RunnerFailure)
     {
-        for file in spec.files { try put(file, of: spec.workload) }
+        try putFiles(of: spec)
         try files.at(number).save(spec, isWanted: true, by: placement)
         CompiledFile.keep(spec, files.at(number))
     }
@@ -185,28 +189,6 @@ extension Runner {
 extension InstanceSupervisor.Kept {
     /// Whether no `mesh restart` lies between its version and an order of this turn.
     fileprivate func isOfTurn(_ turn: UInt64) -> Bool { spec.version(turn: turn) == placement.version }
-}
-
-extension Runner {
-    /// A volume that came along, as it is where the file was applied.
-    private func put(_ file: CarriedFile, of workload: WorkloadName) throws(RunnerFailure) {
-        let path = files.paths.volumeFolder(file.name, of: workload.namespace)
-        guard OwnFile.read(path, atMost: file.content.count) != file.content else { return }
-        var folder = files.paths.volumeFolder("", of: workload.namespace)
-        try OwnFile.makeFolder(folder)
-        // Any user of an image may enter a volume's folders.
-        for part in file.name.split(separator: "/").dropLast() {
-            folder += part + "/"
-            mkdir(folder, 0o755)
-            var status = stat()
-            guard lstat(String(folder.dropLast()), &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
-                throw RunnerFailure("\(folder) is no directory", fix: "remove it: mesh volume remove")
-            }
-        }
-        try OwnFile.replace(path, file.content)
-        chmod(path, mode_t(file.mode & 0o777))
-        if geteuid() == 0 { chown(path, file.user, file.group) }
-    }
 }
 
 extension Launch {

@@ -7,7 +7,7 @@
 //               /pinned/N     the same for an image that orders name by its digest, while its name leads to another one
 //               /updates      the last outcome of `update:` for each workload
 //               /coming       what is only just being brought here
-//               /changes      what workloads have changed, see `ImageChanges`
+//               /changes      what workloads have changed, see `ImageChanges` and `LeftChanges`
 //   STATE/volumes/NAMESPACE/NAME
 //                /.snapshots          see `SnapshotStore`
 //                /.records            a `VolumeRecord` for each volume and copy
@@ -47,6 +47,12 @@ extension MeshPaths {
         "\(imageChangesFolder)/kept/\(workload.namespace)/\(workload.name)"
     }
 
+    /// Begins the name of changes whose instance has left this host.
+    package static let leftChangesPrefix = "left."
+
+    /// The hidden command of `mesh` that sets the volumes among such changes aside.
+    package static let leftChangesVerb = "sweep-left-changes"
+
     /// A volume that the image declares, in an instance's folder of changes.
     package static func imageVolume(at target: String, in changes: String) -> String {
         "\(changes)/volumes/\(SHA256.hash(Array(target.utf8)).prefix(8).hex)"
@@ -67,6 +73,13 @@ extension MeshPaths {
     package var volumeRecordsFolder: String { volumesFolder + "/.records" }
     package var backupKeysFolder: String { volumesFolder + "/.keys" }
     package var backupsFolder: String { volumesFolder + "/.backups" }
+
+    /// While this file exists, the directory of that volume holds frozen files, and no data (`GeneratedVolume`).
+    ///
+    /// - Parameter volume: as `NAMESPACE/NAME`.
+    package func frozenMark(of volume: String) -> String {
+        "\(volumeRecordsFolder)/frozen.\(volume.split(separator: "/").joined(separator: "."))"
+    }
 
     package func volumeFolder(_ name: String, of namespace: String) -> String {
         "\(volumesFolder)/\(namespace)/\(name)"

@@ -15,7 +15,7 @@ extension WorkloadSpec {
         (spec.place, spec.needs, spec.surroundings, spec.source) = (PlaceSettings(), [], [], "")
         spec.hasPrivateAddresses = false
         (spec.compiled, spec.statedLaunchVersion) = ([], nil)
-        (spec.published, spec.labels, spec.networks) = ([], [], [])
+        (spec.published, spec.labels, spec.networks, spec.ignoredSettings) = ([], [], [], [])
         return CBOR.array([.bytes(spec.encoded()), .unsigned(turn)]).shortHash
     }
 

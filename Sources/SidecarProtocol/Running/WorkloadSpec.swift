@@ -59,6 +59,8 @@ package struct WorkloadSpec: Hashable, Sendable {
     package var published: [Publication] = []
     /// `NAME=value`, for the Docker API; empty in projects that have none. They are no part of its version either.
     package var labels: [String] = []
+    /// Settings of its file that have no effect, for `mesh check`. They are no part of its version either.
+    package var ignoredSettings: [ConfigurationError] = []
 
     package init(workload: WorkloadName, configuration: [UInt8], source: String, folder: String) {
         self.workload = workload
@@ -98,6 +100,7 @@ extension WorkloadSpec {
         static let published: UInt64 = 140
         static let labels: UInt64 = 200
         static let launchVersion: UInt64 = 86
+        static let ignoredSettings: UInt64 = 88
     }
 
     package func encoded() -> [UInt8] {
@@ -129,6 +132,10 @@ extension WorkloadSpec {
         if !programs.isEmpty { fields.known[Key.programs] = .array(programs.map { .text($0) }) }
         fields.known[Key.launchVersion] = statedLaunchVersion.map { .unsigned($0) }
         if !published.isEmpty { fields.known[Key.published] = .array(published.map(\.item)) }
+        if !ignoredSettings.isEmpty {
+            fields.known[Key.ignoredSettings] = .array(
+                ignoredSettings.flatMap { [.text($0.what), .text($0.fix)] })
+        }
         return fields.encoded()
     }
 
@@ -138,7 +145,7 @@ extension WorkloadSpec {
             later: [
                 Key.health, Key.needs, Key.place, Key.volumes, Key.programs, Key.paths, Key.files,
                 Key.schedule, Key.readiness, Key.labels, Key.hasPrivateAddresses, Key.networks,
-                Key.published, Key.compiled, Key.checks, Key.launchVersion,
+                Key.published, Key.compiled, Key.checks, Key.launchVersion, Key.ignoredSettings,
             ]
         ).known
         do throws(CBORError) {
@@ -190,6 +197,12 @@ extension WorkloadSpec {
             if case .bytes(let bytes)? = fields[Key.compiled] { compiled = bytes }
             if fields[Key.programs] != nil { programs = try fields.texts(Key.programs, "programs") }
             if case .unsigned(let number)? = fields[Key.launchVersion] { statedLaunchVersion = number }
+            if fields[Key.ignoredSettings] != nil {
+                let texts = try fields.texts(Key.ignoredSettings, "ignored settings")
+                ignoredSettings = stride(from: 1, to: texts.count, by: 2).map {
+                    ConfigurationError(texts[$0 - 1], fix: texts[$0])
+                }
+            }
         } catch { throw .malformed(error) }
     }
 }

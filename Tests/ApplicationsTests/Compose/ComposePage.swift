@@ -24,7 +24,7 @@ enum ComposePage {
         | --- | --- |
         | files | `compose.yaml`, `compose.yml`, `docker-compose.yml` or `.yaml` with its override; several files, `include`, `extends`, `COMPOSE_FILE` |
         | variables | of the shell, then of `.env`: `${NAME}`, `${NAME:-default}`, `${NAME:?message}`, `${NAME:+other}`; `$$` is a plain `$` |
-        | names | the project is a namespace, named after its directory: `shop/web`. Services find each other as `web`, and by `container_name`, `hostname`, aliases and links |
+        | names | the project is a namespace, named after its directory: `shop/web`. Services find each other as `web`, and by `container_name`, `hostname`, aliases and links. A project can't be called `mesh`, which is mesh's own namespace |
         | access | services that share a network can call each other on every port; others can't |
         | outside | `public` and `lan`, except for services whose networks are all `internal` |
         | images | pulled if they are missing, and [built](IMAGES.md#building) by `buildah`; `mesh apply --build` rebuilds, and `--pull` does both |
@@ -65,6 +65,10 @@ enum ComposePage {
         With `state: eventual` or `strong` no Redis is run: [mesh's own state](STATE.md) answers under the service's name, and
         all services that use it share it. With `schedule` a service runs at its times, as from cron.
 
+        `x-mesh` has no effect at the top of a file, on a volume, below another key of a service, under a misspelt name, or as one text
+        (`copies:2` without the blank). The file runs all the same, but `mesh plan` and `mesh apply` warn, and `mesh check` fails until
+        it is mended. An anchor that services refer to is fine.
+
         ## The Docker API
 
         A service that mounts `docker.sock` or `podman.sock` finds mesh's own socket there, never an engine's. It shows the
@@ -91,7 +95,8 @@ enum ComposePage {
 
         A Traefik of another project doesn't see them. `mesh plan` then shows the Caddyfile that does the same by the services'
         names, for the most common labels: `Host`, `PathPrefix`, `stripprefix` and the port. It also prints the [`site:`](SITES.md)
-        line by which mesh itself serves them, and `VIRTUAL_HOST`.
+        line by which mesh itself serves them, and `VIRTUAL_HOST`. A router whose middleware may ask for a login, such as `basicauth`, is
+        closed in both: the Caddyfile answers 403, and the `site:` line is refused until you write a password into it.
 
 
         """

@@ -4,7 +4,7 @@ import Testing
 @testable import Applications
 
 @Suite struct IngressTests {
-    private func plan(annotations: String) throws -> ManifestPlan {
+    private func plan(annotations: String, path: String = "/") throws -> ManifestPlan {
         let backend = "backend: {service: {name: page, port: {name: http}}}"
         return try ManifestFixture.plan(
             """
@@ -20,7 +20,7 @@ import Testing
             spec:
               tls: [{hosts: [a.org], secretName: own}, {hosts: [b.org], secretName: missing}]
               rules:
-              - {host: a.org, http: {paths: [{path: /, pathType: Prefix, \(backend)}]}}
+              - {host: a.org, http: {paths: [{path: "\(path)", pathType: Prefix, \(backend)}]}}
               - {host: b.org, http: {paths: [{path: /api, pathType: Exact, \(backend)}]}}
               - {http: {paths: [{path: /, pathType: Prefix, \(backend)}]}}
             """)
@@ -42,7 +42,25 @@ import Testing
     @Test("an Ingress that another controller would guard opens nothing, and its workloads run")
     func guarded() throws {
         let plan = try plan(annotations: "nginx.ingress.kubernetes.io/auth-type: basic")
-        #expect(plan.workloads.map(\.configuration.place.sites) == [[]])
+        let sites = plan.workloads.flatMap(\.configuration.place.sites)
+        #expect(sites.map { $0.names[0] + $0.path } == ["a.org", "b.org/api", "*"])
+        #expect(sites.allSatisfy { $0.isClosed } && plan.caddyfile.contains("respond 403"))
+        #expect(!plan.caddyfile.contains("\treverse_proxy"))
         #expect(plan.findings.contains { "\($0.fate)".contains("auth-type may restrict access") })
+    }
+
+    @Test(
+        "a guarded rule that can't be followed closes all that it may match",
+        arguments: [
+            ("mesh/site-pasword: 'a:b'", "/admin", "/admin"),
+            ("haproxy.org/allow-list: 10.0.0.1", "/admin", "/admin"),
+            ("mesh/site-password: 'a:b'", "/admin(/|$)(.*)", "/admin"),
+            ("konghq.com/plugins: key", "/a/v[12]/b", "/a"),
+            ("a.io/whitelist-source-range: nonsense", "/adm.*", ""),
+        ])
+    func closed(_ annotation: String, _ path: String, _ stem: String) throws {
+        let site = try plan(annotations: annotation, path: path).workloads.first?.configuration.place.sites
+            .first
+        #expect(site?.isClosed == true && site?.path == stem && site?.isExact == false)
     }
 }

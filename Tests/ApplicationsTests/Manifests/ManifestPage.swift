@@ -43,6 +43,7 @@ enum ManifestPage {
                 case .asWritten: words[kind] ?? "as written"
                 case .otherwise(let how): "otherwise: \(how)"
                 case .withoutEffect(let why): "without effect: \(why.text)"
+                case .ignored(let what, _): "without effect: \(what)"
                 case .refused(let what, let fix): "refused: \(what); \(fix)"
                 }
             text += "| \(kind.rawValue) | \(fate) |\n"

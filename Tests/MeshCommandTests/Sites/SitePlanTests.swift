@@ -86,6 +86,47 @@ import Testing
         #expect(plan.acmeNames == ["*.a.org", "y.org"] && plan.ownAuthorityNames == ["nas"])
     }
 
+    @Test("a guarded site that is left out is closed, and never takes another workload's address down")
+    func closures() throws {
+        var closed = try route("d", "a.org")
+        closed.site = closed.site.closed
+        let plan = SitePlan([
+            closed, try route("a", "a.org"),
+            try route("a", "{name: a.org/admin, https: 8443, from: 10.0.0.1}"),
+            try route("b", "{name: a.org/b, https: 8443}"), try route("c", "{name: a.org/c, from: 10.0.0.1}"),
+        ])
+        #expect(
+            plan.routes.map(\.workload.name) == ["a", "c"] && plan.closures.map(\.site.path) == ["/admin"])
+        #expect(
+            CaddyConfiguration.ordered(plan.closures + plan.routes).map(\.0.site.path) == [
+                "/admin", "/c", "",
+            ])
+    }
+
+    @Test("what is offered for a router with a login stays closed until a password is written")
+    func guardedRouter() throws {
+        let plan = try ComposeFiles.plan(
+            """
+            services:
+              proxy: {image: a, labels: [traefik.http.middlewares.up.redirectscheme.scheme=https]}
+              admin:
+                image: a
+                labels:
+                  traefik.http.routers.plain.rule: Host(`a.org`)
+                  traefik.http.routers.a.rule: Host(`a.org`)
+                  traefik.http.routers.a.middlewares: up, auth
+                  traefik.http.middlewares.auth.basicauth.users: ann:hash
+              open: {image: a, labels: {traefik.http.routers.b.rule: Host(`b.org`), traefik.http.routers.b.middlewares: up@docker}}
+            """)
+        let line = "{name: a.org, port: 80, password: USER-AND-PASSWORD}"
+        #expect(plan.offers.map(\.error.fix).map { $0.contains(line) } == [true, false])
+        #expect(throws: ConfigurationFailure.self) { try compiled(line) }
+        #expect(
+            plan.caddyfile.contains("a.org {\n\trespond 403")
+                && !plan.caddyfile.contains("\treverse_proxy admin"))
+        #expect(plan.caddyfile.contains("b.org {\n\treverse_proxy open:80\n}"))
+    }
+
     @Test("sites lead to 256 ports, and not to one more")
     func limit() throws {
         var routes = [SitePlan.Route](

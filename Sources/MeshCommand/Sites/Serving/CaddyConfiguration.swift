@@ -90,7 +90,7 @@ struct CaddyConfiguration {
                     .object(["host": .texts(plan.acmeNames), "path_regexp": pattern]),
                     [.response(200, body: "{http.regexp.acme.1}.\(thumbprint)")]))
         }
-        routes += CaddyConfiguration.ordered(own).map { route, names in
+        routes += CaddyConfiguration.ordered(plan.closures + own).map { route, names in
             guard !route.isPlain else { return CaddyRoute(route).json(for: names) }
             let port = route.site.httpsPort == 443 ? "" : ":\(route.site.httpsPort)"
             let location = JSON.object([
@@ -104,7 +104,7 @@ struct CaddyConfiguration {
 
     private func secureServers(at port: UInt16, datagrams: [String]) -> [(String, JSON)] {
         let own = plan.routes.filter { !$0.isPlain && $0.site.httpsPort == port }
-        let routes = CaddyConfiguration.ordered(own).map { CaddyRoute($0).json(for: $1) }
+        let routes = CaddyConfiguration.ordered(plan.closures + own).map { CaddyRoute($0).json(for: $1) }
         func secure(first: [JSON], _ protocols: [String]) -> JSON {
             server(at: port, first + routes, own).adding([
                 "tls_connection_policies": .list([.object([:])]), "protocols": .texts(protocols),
@@ -142,7 +142,8 @@ struct CaddyConfiguration {
         return server.adding(["logs": .object(["skip_hosts": .texts(open.sorted())])])
     }
 
-    /// The first match holds: whole names come before wildcards, and longer paths before shorter ones.
+    /// The first match holds: whole names come before wildcards, and longer paths before shorter ones. Equal routes keep
+    /// their order.
     static func ordered(_ routes: [SitePlan.Route]) -> [(SitePlan.Route, [String])] {
         let sorted = routes.sorted {
             ($0.site.path.count, $0.site.isExact ? 1 : 0) > ($1.site.path.count, $1.site.isExact ? 1 : 0)

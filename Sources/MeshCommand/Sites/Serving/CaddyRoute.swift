@@ -18,6 +18,10 @@ struct CaddyRoute {
             let own = site.isExact ? [site.path.isEmpty ? "/" : site.path] : [site.path, site.path + "/*"]
             match = match.adding(["path": .texts(own + (route.login == nil ? [] : ["/oauth2/*"]))])
         }
+        guard !site.isClosed else {
+            return .route(
+                match, [.response(403, body: "This address is closed, since its guard can't be followed.\n")])
+        }
         let steps = networks + password + login + stripping + [.route(nil, [proxy(to: route.call)])]
         return .route(match, [.handler("subroute", ["routes": .list(steps)])])
     }

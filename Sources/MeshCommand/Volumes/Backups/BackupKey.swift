@@ -52,35 +52,12 @@ struct BackupKey {
         }
     }
 
-    // MARK: Applying
-
-    /// Gives a spec the id of its key: the former one, or a new one that is printed.
-    ///
-    /// - Parameter isTrial: nothing is made or written.
-    static func settle(
-        _ spec: inout WorkloadSpec, after former: WorkloadSpec?, isTrial: Bool, _ paths: MeshPaths
-    ) throws {
-        guard spec.place.data.backup?.password == "", !spec.volumes.isEmpty else { return }
-        let before = former?.place.data.backup
-        if let id = before?.keyID, !id.isEmpty {
-            spec.place.data.backup?.keyID = id
-            return
-        }
-        let last = spec.volumes.lazy.compactMap {
-            read("\(folder($0, paths))/of-\(KeptVolume($0, in: paths).name)")
-        }
-        let known = before.flatMap { $0.password.isEmpty ? nil : BackupKey(text: $0.password) } ?? last.first
-        let key = try known ?? random()
-        spec.place.data.backup?.keyID = key.id
-        guard !isTrial else { return }
-        try key.keep(for: spec.volumes, paths)
-        guard known == nil else { return }
-        StandardError.write(
-            "mesh: the backups of \(spec.workload) have a new key, which is shown only now. Keep it away from these hosts: no"
-                + " backup can be read without it.\n  RESTIC_PASSWORD=\(key.text)\n")
+    /// The key that this host has kept last for one of these volumes.
+    static func last(of volumes: [String], _ paths: MeshPaths) -> BackupKey? {
+        volumes.lazy.compactMap { read("\(folder($0, paths))/of-\(KeptVolume($0, in: paths).name)") }.first
     }
 
-    private static func random() throws -> BackupKey {
+    static func random() throws -> BackupKey {
         let bytes = try KeyFiles.random().withUnsafeBytes { Array($0) }
         return BackupKey(text: (0..<5).map { bytes[$0 * 4..<$0 * 4 + 4].hex }.joined(separator: "-"))
     }

@@ -15,6 +15,7 @@ enum BackupRestore {
             $0[0] == 0 ? nil : BackupKey(text: String(cString: $0))
         }
         let restic = try restic(of: volume, repository, typed, paths)
+        try restic.chooseKeyFile()
         guard let backup = try restic.newest(of: volume.title) else {
             throw Complaint("the repository has no backup of \(volume.title)", fix: "check the names of both")
         }

@@ -55,6 +55,8 @@ struct HeldRepository {
                 fields: ["Content-Type: application/vnd.x.restic.rest.v2"], body: Array("\(list(kind))".utf8))
         case (.get, .file(let name)), (.head, .file(let name)): return try read("\(folder)/\(name)", request)
         case (.post, .file(let name)): try write(body, to: name)
+        case (.delete, .file(let name)) where name.hasPrefix("keys/"):
+            try RepositoryDirectory(path: folder).setAside(key: String(name.dropFirst(5)))
         case (.delete, .file(let name)): unlink("\(folder)/\(name)")
         default: return response("405 Method Not Allowed")
         }

@@ -24,7 +24,7 @@ final class RepositoryRelay {
                 "\(host), which keeps the backups, is no host that answers", fix: "see mesh hosts")
         }
         let request = HostMessage.repository(volume: volume, keyID: keyID)
-        let link = try Complaint.at(host) { try RepositoryRelay.open(request, at: host, paths, tries: 4) }
+        let link = try Complaint.at(host) { try RepositoryRelay.open(request, at: host, paths) }
         let listener = BlobServer.listen(on: 0, address: INADDR_LOOPBACK)
         guard listener >= 0 else {
             throw Complaint("no port can be opened on loopback: \(errorText(errno))", fix: "see mesh check")
@@ -49,7 +49,7 @@ final class RepositoryRelay {
     }
 
     /// The other host may take a moment to hear of a new order, or of a host's removal.
-    private static func open(_ request: HostMessage, at host: String, _ paths: MeshPaths, tries: Int) throws
+    static func open(_ request: HostMessage, at host: String, _ paths: MeshPaths, tries: Int = 4) throws
         -> HostLink
     {
         do {

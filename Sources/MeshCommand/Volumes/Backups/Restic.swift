@@ -1,10 +1,12 @@
 // A repository of restic. Each backup in it has a service's volumes as folders at its top, and their names as its tags.
+//
+// Several services may share one. On one host their commands take turns, and a command waits for the locks of other hosts.
 
 import Glibc
 import Placement
 import SidecarProtocol
 
-struct Restic {
+final class Restic {
     struct Backup {
         let id: String
         let seconds: Int
@@ -13,12 +15,14 @@ struct Restic {
 
     /// restic writes files of this size, and removes one that doesn't fit.
     private static let packBytes = 16 << 20
+    /// restic's exit codes for a lock of another process: 11 since version 0.17, and the general one before.
+    private static let lockedCodes: Set<Int32> = [1, 11]
 
-    private let settings: BackupSettings
-    private let key: BackupKey
-    /// As restic names it.
-    private var repository: String
-    private var relay: RepositoryRelay?
+    let settings: BackupSettings
+    let paths: MeshPaths
+    var command: ResticCommand
+    /// Nil where only restic can reach the files.
+    private(set) var files: (any RepositoryFiles)?
 
     /// - Parameter volume: one of those that it is for.
     init(_ settings: BackupSettings, key: BackupKey, for volume: String, _ paths: MeshPaths) throws {
@@ -28,108 +32,133 @@ struct Restic {
         else {
             throw Complaint("backups need restic, which isn't installed", fix: "as root: apt install restic")
         }
-        (self.settings, self.key, repository) = (settings, key, settings.repository)
-        guard let host = settings.host else { return }
-        repository = HeldRepository.folder(of: volume, keyID: key.id, paths)
-        guard host != ImageHost.ownName(paths) else { return }
-        // A host that has left its domain still has the backups that it kept there.
-        let isKnown = try DomainHosts.ofVolumes(paths)?.all().contains { $0.hostStatus.host == host } ?? false
-        guard isKnown || FileStatus(repository) == nil else { return }
-        let relay = try RepositoryRelay(to: host, volume: volume, keyID: key.id, paths)
-        (self.relay, repository) = (relay, relay.repository)
+        (self.settings, self.paths) = (settings, paths)
+        command = ResticCommand(repository: settings.repository, key: key, variables: settings.variables)
+        if let host = settings.host {
+            command.repository = HeldRepository.folder(of: volume, keyID: key.id, paths)
+            // A host that has left its domain still has the backups that it kept there.
+            let isKnown =
+                try DomainHosts.ofVolumes(paths)?.all().contains { $0.hostStatus.host == host } ?? false
+            if host != ImageHost.ownName(paths), isKnown || FileStatus(command.repository) == nil {
+                let relay = try RepositoryRelay(to: host, volume: volume, keyID: key.id, paths)
+                (command.relay, command.repository) = (relay, relay.repository)
+                files = HeldRepositoryFiles(on: host, volume: volume, keyID: key.id, paths)
+            }
+        }
+        if let folder { files = RepositoryDirectory(path: folder) }
     }
 
     /// Nil where it is no folder of this host.
-    private var folder: String? { repository.hasPrefix("/") ? repository : nil }
+    var folder: String? { command.repository.hasPrefix("/") ? command.repository : nil }
 
-    /// Makes the repository where there is none yet.
-    func open() throws {
-        if let folder {
-            var existing = folder
-            while FileStatus(existing) == nil, existing.count > 1 {
-                existing = ComposeFolder.folder(of: existing)
-            }
-            guard access(existing, W_OK | X_OK) == 0 else {
-                throw Complaint(
-                    "\(folder) can't be written: \(errorText(errno))",
-                    fix: errno == EACCES ? "as root: install -d -o \(geteuid()) \(folder)" : "check its disk")
-            }
-            try run(FileStatus(folder + "/config") == nil ? ["init"] : ["cat", "config", "--no-lock"])
-            return
-        }
-        do { try run(["cat", "config", "--no-lock"]) } catch {
-            guard (try? run(["init"])) != nil else { throw relay?.failure ?? error }
-        }
+    /// Waits until no other process of this host works at the place. The store's folder is for temporary files.
+    func inTurn<Value>(_ body: (SnapshotStore) throws -> Value) throws -> Value {
+        let turn = try SnapshotStore(.repository, of: [settings.repository], in: paths)
+        defer { turn.remove() }
+        return try body(turn)
     }
+
+    // MARK: Backups
 
     /// - Parameter tree: holds the volumes under their names.
     func backUp(_ volumes: [String], in tree: String) throws {
         let names = volumes.map { String($0.split(separator: "/").last ?? "") }
-        // Those of a process that was killed.
-        try run(["unlock"])
-        do {
-            try run(
-                ["backup", "--host", "mesh", "--tag", volumes.joined(separator: ","), "--"] + names, in: tree)
-        } catch {
-            guard let folder, (try? DiskRoom.need(Restic.packBytes, at: folder)) == nil else { throw error }
-            // Half a backup must not keep the disk full.
-            _ = try? run(["prune"])
-            throw Complaint(
-                "the disk of \(folder) is too full for the backup: \(Complaint(error).what)",
-                fix: "make room there, or lower keep:")
+        let words = ["backup", "--host", "mesh", "--tag", volumes.joined(separator: ","), "--"] + names
+        try inTurn { _ in
+            do { try runBesideOthers(words, in: tree) } catch {
+                guard let folder, isFull else { throw error }
+                // Half a backup must not keep the disk full.
+                _ = try? command.run(["prune"])
+                throw Complaint(
+                    "the disk of \(folder) is too full for the backup: \(Complaint(error).what)",
+                    fix: "make room there, or lower keep:")
+            }
         }
     }
 
-    func forgetOlder(_ volumes: [String]) throws {
-        let which = ["--host", "mesh", "--tag", volumes.joined(separator: ","), "--group-by", "host"]
-        try run(["forget", "--prune", "--keep-last", "\(settings.keep)"] + which)
+    private var isFull: Bool { folder.map { (try? DiskRoom.need(Restic.packBytes, at: $0)) == nil } ?? false }
+
+    /// Needs the repository alone. While another host works in it, a few older backups stay until the next time.
+    func forgetOlder(_ volumes: [String], keeping count: UInt64) throws {
+        let which = ["--host", "mesh", "--tag", volumes.joined(separator: ",")]
+        let words = ["forget", "--prune", "--keep-last", "\(count)", "--group-by", "host"] + which
+        try inTurn { _ in
+            guard try run(words, waitingSeconds: 15) == nil, try backups(which).count - 3 > count else {
+                return
+            }
+            try runBesideOthers(words)
+        }
     }
 
     /// The newest backup that has this volume.
     func newest(of volume: String) throws -> Backup? {
-        let list = JSON(
-            parsing: try run(["snapshots", "--json", "--no-lock", "--host", "mesh", "--tag", volume]))?.list
-        guard let last = list?.last, let id = last["id"].text else { return nil }
-        let seconds = WallClock.seconds(rfc3339: last["time"].text ?? "") ?? 0
-        return Backup(id: id, seconds: seconds, volumes: last["tags"].list.compactMap(\.text))
+        try inTurn { _ in try backups(["--host", "mesh", "--tag", volume]).last }
+    }
+
+    private func backups(_ filter: [String]) throws -> [Backup] {
+        let list = JSON(parsing: try runBesideOthers(["snapshots", "--json", "--no-lock"] + filter))?.list
+        return (list ?? []).compactMap { backup in
+            backup["id"].text.map {
+                Backup(
+                    id: $0, seconds: WallClock.seconds(rfc3339: backup["time"].text ?? "") ?? 0,
+                    volumes: backup["tags"].list.compactMap(\.text))
+            }
+        }
     }
 
     /// Restores a backup into a store's folder `tree`, and compares each file with its hashes. Nothing else can be written.
     func restore(_ backup: Backup, into store: SnapshotStore) throws -> String {
         store.remove()
         try store.make()
-        let size = JSON(parsing: try run(["stats", "--json", "--no-lock", "--", backup.id]))?["total_size"]
-            .integer
-        try DiskRoom.need(Int(size ?? 0), at: store.folder)
         let tree = store.folder + "/tree"
-        try run(
-            ["restore", "--no-lock", "--verify", "--target", tree, "--", backup.id], writingTo: store.folder)
+        try inTurn { _ in
+            let facts = try runBesideOthers(["stats", "--json", "--no-lock", "--", backup.id])
+            try DiskRoom.need(Int(JSON(parsing: facts)?["total_size"].integer ?? 0), at: store.folder)
+            try runBesideOthers(
+                ["restore", "--no-lock", "--verify", "--target", tree, "--", backup.id],
+                writingTo: store.folder)
+        }
         return tree
     }
 
-    /// With the ids of the images. The secrets are variables, which other users can't read.
+    // MARK: Locks of other hosts
+
     @discardableResult
-    private func run(_ words: [String], in folder: String = "/", writingTo only: String? = nil) throws
+    func runBesideOthers(_ words: [String], in folder: String = "/", writingTo only: String? = nil) throws
         -> [UInt8]
     {
-        let own = ["RESTIC_REPOSITORY": repository, "RESTIC_PASSWORD": key.text, "TZ": "UTC"]
-        let variables = settings.variables.merging(own) { $1 }
-        let former = variables.keys.map { name in (name, getenv(name).map { String(cString: $0) }) }
-        for (name, value) in variables { setenv(name, value, 1) }
-        defer { for (name, value) in former { _ = value.map { setenv(name, $0, 1) } ?? unsetenv(name) } }
-        let confinement = only.map { ["--no-devices", "--only", $0] } ?? []
-        let run = try InsideRun.run(
-            confinement + ["env", "-C", folder, "restic", "--no-cache", "--quiet"] + words,
-            hasStalled: { relay?.failure != nil })
-        guard run.hasSucceeded else {
-            let fatal = run.complaints.split(separator: "\n").first { $0.hasPrefix("Fatal: ") }
-            throw relay?.failure
-                ?? Complaint(
-                    "restic \(words[0]): \(fatal.map { String($0.dropFirst(7)) } ?? ImageTrouble.lastWords(run.complaints))",
-                    fix:
-                        "check the place; older backups there need their own key, as password: or RESTIC_PASSWORD"
-                )
+        if let output = try run(words, in: folder, writingTo: only, waitingSeconds: 600) { return output }
+        throw Complaint(
+            "restic \(words[0]): another program has kept the repository locked for 10 minutes",
+            fix: "wait for it; the lock of a lost host ends after 30 minutes")
+    }
+
+    /// Repeats a command that may have met another host's. One without a lock fails, too, if that host removes files.
+    ///
+    /// - Returns: nil where the repository is still locked after that time.
+    private func run(
+        _ words: [String], in folder: String = "/", writingTo only: String? = nil, waitingSeconds: Int
+    ) throws -> [UInt8]? {
+        let takesLock = !words.contains("--no-lock")
+        let deadline = monotonicMilliseconds() + waitingSeconds * 1_000
+        // Two hosts that meet both withdraw their locks, so a failure without one is no proof yet.
+        var triesWithoutLock = 3
+        while true {
+            // Those of a process that was killed.
+            if takesLock { _ = try? command.run(["unlock"]) }
+            let run = try command.attempt(words, in: folder, writingTo: only)
+            if run.hasSucceeded { return run.output }
+            let failure = command.failure(of: run, words[0])
+            guard command.relay?.failure == nil, Restic.lockedCodes.contains(run.status >> 8), !isFull else {
+                throw failure
+            }
+            if takesLock, (try? command.run(["list", "locks", "--no-lock"]))?.isEmpty == false {
+                guard monotonicMilliseconds() < deadline else { return nil }
+            } else {
+                triesWithoutLock -= 1
+                guard triesWithoutLock > 0 else { throw failure }
+            }
+            usleep(UInt32.random(in: 500_000...4_000_000))
         }
-        return run.output
     }
 }

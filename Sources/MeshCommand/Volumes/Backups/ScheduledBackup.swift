@@ -10,7 +10,6 @@ struct ScheduledBackup {
     static let trialSeconds = 7 * 86_400
 
     private let group: VolumeGroup
-    private let owner: WorkloadSpec
     private let settings: BackupSettings
     /// Those that lie here.
     let volumes: [String]
@@ -18,11 +17,11 @@ struct ScheduledBackup {
 
     /// Nil where the service asks for none, or has no data here.
     init?(_ group: VolumeGroup, _ paths: MeshPaths) {
-        volumes = group.volumes.filter { FileStatus(KeptVolume($0, in: paths).folder) != nil }
-        guard !volumes.isEmpty, let owner = group.backupOwner, let settings = owner.place.data.backup else {
-            return nil
+        volumes = group.volumes.filter {
+            FileStatus(KeptVolume($0, in: paths).folder, followsLink: false) != nil
         }
-        (self.group, self.owner, self.settings, self.paths) = (group, owner, settings, paths)
+        guard !volumes.isEmpty, let settings = group.backups.first else { return nil }
+        (self.group, self.settings, self.paths) = (group, settings, paths)
     }
 
     private var state: VolumeRecord.Backups {
@@ -32,7 +31,7 @@ struct ScheduledBackup {
     /// Of its job. Another name is tried at once: after a change of the settings, or once the key or the target has come.
     var name: String {
         var hasher = Hasher()
-        hasher.combine(settings)
+        hasher.combine(group.backups)
         hasher.combine(BackupKey.held(settings, of: volumes[0], paths) != nil)
         if let host = settings.host, let hosts = DomainHosts.ofVolumes(paths) {
             hasher.combine(try? HostDuty.isAlive(host, hosts))
@@ -40,38 +39,51 @@ struct ScheduledBackup {
         return "the backup of \(group.title) (\(UInt16(truncatingIfNeeded: hasher.finalize())))"
     }
 
-    /// The first one is due at once, so that a wrong place or password is seen early.
-    var isDue: Bool {
-        var schedule = settings.schedule
-        if !schedule.isSet { try? schedule.read("@daily") }
+    /// A repository of an earlier release is opened at once, which repairs it and records its id.
+    var isDue: Bool { isOwed || state.repository.isEmpty }
+
+    /// The first one is owed at once, so that a wrong place or password is seen early.
+    private var isOwed: Bool {
         let last = state
-        return last.time == 0 || !last.trouble.isEmpty && !last.isMade
-            || schedule.isDue(
+        if last.time == 0 || !last.trouble.isEmpty && (!last.isMade || last.repository.isEmpty) {
+            return true
+        }
+        return group.backups.contains { settings in
+            var schedule = settings.schedule
+            if !schedule.isSet { try? schedule.read("@daily") }
+            return schedule.isDue(
                 since: WallTime(seconds: Int64(max(last.time, last.foundTime))), at: KeyFiles.now()
             ) { _, moment in
                 var (time, parts) = (time_t(moment), tm())
                 localtime_r(&time, &parts)
                 return Int64(parts.tm_gmtoff)
             }
+        }
     }
 
     /// Notes the outcome in the volumes' records.
     ///
-    /// - Parameter isForced: also where another process has just made one.
-    func run(isForced: Bool) throws {
+    /// - Parameters:
+    ///   - isForced: also where another process has just made one.
+    ///   - acceptsNewRepository: the former repository of the place may be gone.
+    func run(isForced: Bool, acceptsNewRepository: Bool = false) throws {
         let store = try SnapshotStore(.backup, of: volumes, in: paths)
         guard isForced || isDue else { return }
         store.remove()
         defer { store.remove() }
         var isMade = false
         do {
+            let (place, isWanted) = (try BackupPlace(settings, of: group, paths), isForced || isOwed)
+            if acceptsNewRepository { try place.forget() }
             let restic = try Restic(
                 settings, key: try BackupKey.needed(for: group, paths), for: volumes[0], paths)
-            isMade = try backUp(restic, by: store, isForced: isForced)
+            let id = try restic.open(at: place)
+            try note { $0.repository = id }
+            if isWanted { isMade = try backUp(restic, by: store, isForced: isForced) }
             if isMade {
                 // Older backups stay while the newest one fails its trial.
                 try tryIfDue(restic, in: store)
-                try restic.forgetOlder(volumes)
+                try restic.forgetOlder(volumes, keeping: group.backups.map(\.keep).max() ?? settings.keep)
             }
             try note { $0.trouble = "" }
         } catch {
@@ -82,7 +94,7 @@ struct ScheduledBackup {
 
     /// - Returns: false where it has found backups, and made none.
     private func backUp(_ restic: Restic, by store: SnapshotStore, isForced: Bool) throws -> Bool {
-        try restic.open()
+        for volume in volumes { try KeptVolume(volume, in: paths).refuseBrokenLink() }
         // A service that was applied anew after a loss must not bury the backup that is about to be restored.
         if !isForced, state.time == 0, let found = try restic.newest(of: volumes[0]) {
             try note {
@@ -92,7 +104,7 @@ struct ScheduledBackup {
         }
         // A database that is still setting itself up wouldn't start from it.
         if !isForced, state.time == 0 { BackupTrial.awaitOriginals(of: group, paths) }
-        try runBefore()
+        for member in group.members { try runBefore(of: member.spec) }
         guard let snapshot = try Snapshot(of: volumes, in: store, tries: 10, paths) else {
             throw Snapshot.tooBusy
         }
@@ -116,14 +128,14 @@ struct ScheduledBackup {
         if !trials.isEmpty { try note { $0.startTime = UInt64(WallClock.now()) } }
     }
 
-    private func runBefore() throws {
-        guard !settings.before.isEmpty, !VolumeWriters(of: volumes, in: paths).launches.isEmpty else {
-            return
-        }
+    private func runBefore(of owner: WorkloadSpec) throws {
+        guard let before = owner.place.data.backup?.before, !before.isEmpty,
+            !VolumeWriters(of: owner.volumes, in: paths).launches.isEmpty
+        else { return }
         let places = ["--runtime-dir", paths.runtime, "--state-dir", paths.state]
         let run = try ToolRun.run(
             [try SnapshotWorker.program(), "exec"] + places + [
-                owner.workload.description, "sh", "-c", settings.before,
+                owner.workload.description, "sh", "-c", before,
             ])
         guard run.hasSucceeded else {
             throw Complaint(
@@ -154,4 +166,7 @@ extension VolumeRecord.Backups {
 extension VolumeGroup {
     /// The first member that asks for backups; they hold the volumes of all.
     var backupOwner: WorkloadSpec? { members.map(\.spec).first { $0.place.data.backup != nil } }
+
+    /// The settings of all members that ask for backups, the owner's first.
+    var backups: [BackupSettings] { members.compactMap(\.spec.place.data.backup) }
 }

@@ -36,6 +36,7 @@ struct CopySender {
         let known = volumes.compactMap { VolumeRecords(paths: paths).record(of: $0)?.epoch }
         record = VolumeRecord(volumes: volumes, epoch: max(group.epoch, known.max() ?? 0))
         (record.source, record.workloads) = (group.home, group.workloads)
+        record.backups = VolumeRecords(paths: paths).record(of: volumes[0])?.backups.forNextHome ?? .init()
         (record.time, record.bytes) = (UInt64(clamping: snapshot.time.milliseconds), UInt64(index.bytes))
     }
 

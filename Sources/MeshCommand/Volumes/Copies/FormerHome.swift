@@ -71,13 +71,16 @@ extension KeptVolume {
         for changed in [home, paths.volumesFolder] { try DiskRoom.syncOne(changed) }
     }
 
-    /// Renames it to `data@a-20261224-120300`, which no workload can mount.
+    /// A free path such as `data@a-20261224-120300`, which no workload can mount.
+    func placeAside(_ paths: MeshPaths) -> String {
+        let time = WallClock.rfc3339(WallClock.now()).filter(\.isNumber)
+        var place = "\(folder)@\(ImageHost.ownName(paths) ?? "here")-\(time.prefix(8))-\(time.dropFirst(8))"
+        while FileStatus(place, followsLink: false) != nil { place += "+" }
+        return place
+    }
+
     func setAside(_ paths: MeshPaths) throws {
-        if FileStatus(folder, followsLink: false) != nil {
-            let time = WallClock.rfc3339(WallClock.now()).filter(\.isNumber)
-            var place =
-                "\(folder)@\(ImageHost.ownName(paths) ?? "here")-\(time.prefix(8))-\(time.dropFirst(8))"
-            while FileStatus(place, followsLink: false) != nil { place += "+" }
+        if FileStatus(folder, followsLink: false) != nil, case let place = placeAside(paths) {
             guard rename(folder, place) == 0 else { throw DiskRoom.failure(place) }
         }
         VolumeRecords(paths: paths).forget(title)

@@ -183,7 +183,11 @@ struct HeldCopy {
         let records = VolumeRecords(paths: paths)
         for volume in kept { try volume.take(from: tree, paths) }
         records.remove(record)
-        for volume in kept { try records.write(VolumeRecord(volumes: [volume.title], epoch: record.epoch)) }
+        for volume in kept {
+            var own = VolumeRecord(volumes: [volume.title], epoch: record.epoch)
+            own.backups = record.backups
+            try records.write(own)
+        }
         taken.remove()
     }
 

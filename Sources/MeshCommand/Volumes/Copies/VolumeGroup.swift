@@ -15,6 +15,7 @@ struct VolumeGroup {
     var home: String { members[0].spec.place.home }
     /// As `NAMESPACE/NAME`.
     var volumes: [String] { Set(members.flatMap(\.spec.volumes)).sorted() }
+    var namespace: String { members[0].spec.workload.namespace }
     var workloads: [String] { members.map(\.spec.workload.description) }
     var title: String { workloads.joined(separator: ", ") }
     var copies: Int {

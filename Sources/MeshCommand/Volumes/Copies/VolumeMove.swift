@@ -165,8 +165,11 @@ struct GroupMove {
         try group.rehome(on: host, hosts)
     }
 
-    /// For `mesh hosts drain`: moves each service with volumes to the best host that takes it, and says why any stays.
-    static func empty(_ host: String, _ hosts: DomainHosts) throws {
+    /// For `mesh hosts drain`: moves each service with volumes to the best host that takes it.
+    ///
+    /// - Returns: why any has stayed, or doesn't run at its new home.
+    static func empty(_ host: String, _ hosts: DomainHosts) throws -> [String] {
+        var failures: [String] = []
         for group in try hosts.groups() where hosts.scope == .domain && group.home == host {
             let all = try hosts.all()
             let open = group.candidates(among: all).filter { name in
@@ -176,13 +179,18 @@ struct GroupMove {
             guard
                 !group.members.contains(where: { !$0.isStopped && $0.spec.place.budget?.spared(of: 1) == 0 })
             else { continue }
-            for target in open where try hosts.group(withVolume: group.volumes[0]).home == host {
+            var reasons = open.isEmpty ? ["mesh: no other host that answers may have \(group.title)"] : []
+            for target in open
+            where try hosts.groups().contains(where: { $0.home == host && $0.volumes == group.volumes }) {
                 do {
                     let outcome = try GroupMove(group, to: target, hosts).carryOut()
                     StandardError.write(Table.visible("mesh: \(group.title) \(outcome)") + "\n")
-                } catch { StandardError.write(Table.visible("mesh: \(Complaint(error))") + "\n") }
+                    reasons = []
+                } catch { reasons.append("mesh: \(Complaint(error))") }
             }
+            failures += reasons
         }
+        return failures
     }
 }
 

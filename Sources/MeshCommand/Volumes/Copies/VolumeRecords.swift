@@ -50,7 +50,10 @@ struct VolumeRecords {
     func remove(_ record: VolumeRecord) { unlink(file(record)) }
 
     /// The volume is gone, or has content that no order knows of.
-    func forget(_ volume: String) { remove(VolumeRecord(volumes: [volume], epoch: 0)) }
+    func forget(_ volume: String) {
+        unlink(paths.frozenMark(of: volume))
+        remove(VolumeRecord(volumes: [volume], epoch: 0))
+    }
 
     private func file(_ record: VolumeRecord) -> String {
         "\(paths.volumeRecordsFolder)/\(record.isCopy ? "copy" : "volume")-\(SnapshotStore.key(of: record.volumes))"

@@ -20,6 +20,8 @@ final class SnapshotStore {
         case backup
         /// See `HeldLog`.
         case log
+        /// The turn at a place of backups, see `Restic`.
+        case repository
     }
 
     let folder: String

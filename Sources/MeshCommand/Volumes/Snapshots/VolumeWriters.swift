@@ -9,8 +9,10 @@ struct VolumeWriters: Equatable {
     /// Of `mesh-launch`.
     private(set) var launches: [pid_t] = []
 
-    /// - Parameter volumes: as `NAMESPACE/NAME`.
-    init(of volumes: [String], in paths: MeshPaths) {
+    /// - Parameters:
+    ///   - volumes: as `NAMESPACE/NAME`.
+    ///   - withReaders: whether launches count that mount them read-only.
+    init(of volumes: [String], in paths: MeshPaths, withReaders: Bool = false) {
         for name in entries(of: paths.instancesFolder) {
             let folder = "\(paths.instancesFolder)/\(name)"
             guard let record = try? FileContent.read(folder + "/launch", atMost: 4_096),
@@ -20,11 +22,8 @@ struct VolumeWriters: Equatable {
                     "\(folder)/\(MeshPaths.configurationName)", atMost: 16 << 20),
                 let configuration = try? WorkloadConfiguration(canonical: bytes)
             else { continue }
-            let writes = configuration.images.flatMap(\.volumes).contains { volume in
-                guard case .named(let name) = volume.source, !volume.isReadOnly else { return false }
-                return volumes.contains("\(configuration.workload.namespace)/\(name)")
-            }
-            if writes, VolumeWriters.isLocked(folder + "/launch") {
+            let mounted = withReaders ? configuration.namedVolumes() : configuration.writtenVolumes
+            if mounted.contains(where: volumes.contains), VolumeWriters.isLocked(folder + "/launch") {
                 launches.append(pid_t(clamping: process))
             }
         }

@@ -76,13 +76,10 @@ struct TakeoverReport {
 
     /// For `mesh plan` and `mesh apply`.
     static func notes(on specs: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
-        let wanted = specs.filter(\.place.data.takesOver)
+        let wanted = specs.filter { $0.place.data.takesOver && !$0.volumes.isEmpty }
         guard !wanted.isEmpty else { return [] }
         let shortage = shortage(among: (try? DomainHosts.ofVolumes(paths)?.all()) ?? [])
         return wanted.map { spec in
-            guard !spec.volumes.isEmpty else {
-                return "note: \(spec.workload): takeover has no effect without a named volume"
-            }
             guard let shortage else {
                 return
                     "note: \(spec.workload) goes on from its newest copy if its host is lost, without the writes since;"

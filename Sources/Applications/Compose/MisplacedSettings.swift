@@ -1,0 +1,77 @@
+// Finds mesh's own settings where nothing reads them. Compose passes over every key that begins with `x-`, so a misplaced or
+// misspelt `x-mesh` would otherwise be without effect, and without a word.
+
+import SidecarProtocol
+
+struct MisplacedSettings {
+    private static let name = "x-mesh"
+    /// Keys that other tools' extensions are unlikely to have.
+    private static let ownKeys = [
+        "copies", "backup", "takeover", "egress", "accepts", "calls", "exclusive", "site",
+    ]
+
+    private(set) var findings: [ComposeFinding] = []
+    /// Where the settings stand that services have, by `place(of:)`. An anchor's are used by those that refer to it.
+    private let used: Set<String>
+
+    init(_ project: ComposeProject) {
+        let services = project.root["services"]?.entries ?? []
+        used = Set(
+            services.flatMap { $0.value[MisplacedSettings.name]?.entries ?? [] }.map(MisplacedSettings.place))
+        for entry in project.root.entries where entry.key != "services" { visit(entry, below: []) }
+        for entry in project.services where !project.steps.contains(entry.key) {
+            visit(entry, below: ["services"])
+        }
+    }
+
+    private static func place(of entry: ComposeValue.Entry) -> String {
+        "\(entry.value.source.path):\(entry.line):\(entry.key)"
+    }
+
+    private mutating func visit(_ entry: ComposeValue.Entry, below path: [String]) {
+        if MisplacedSettings.isMeant(entry) { return judge(entry, below: path) }
+        // An extension at the top is a template, which counts where it is used.
+        guard !(path.isEmpty && entry.key.hasPrefix("x-")), entry.key != "environment" else { return }
+        let labels = entry.key == "labels" ? try? entry.value.pairs() : nil
+        for inner in labels ?? entry.value.items.flatMap(\.entries) {
+            visit(inner, below: path + [entry.key])
+        }
+    }
+
+    private static func isMeant(_ entry: ComposeValue.Entry) -> Bool {
+        let key = entry.key.lowercased()
+        guard key.hasPrefix("x-") else { return false }
+        if key.hasPrefix(name + ".") || key.hasPrefix(name + ":") { return true }
+        guard !entry.value.items.isEmpty else { return false }
+        let distance = NearWord.distance(key, name)
+        let words = entry.value.items.flatMap { $0.entries.map(\.key) + [$0.text ?? ""] }
+        let hasOwnKey = words.contains { ownKeys.contains(String($0.prefix { $0 != ":" })) }
+        return distance <= 1 || hasOwnKey && (distance == 2 || key.hasPrefix(name))
+    }
+
+    private mutating func judge(_ entry: ComposeValue.Entry, below path: [String]) {
+        let (name, entries) = (MisplacedSettings.name, entry.value.entries)
+        let isRead = path.count == 2 && ["services", "secrets", "configs"].contains(path[0])
+        let fate: ComposeKey.Fate
+        if isRead, entry.key == name {
+            guard path[0] == "services", entry.value.text != nil else { return }
+            fate = .ignored(
+                "it is one text, and no keys", fix: "write a blank behind each colon, as in copies: 2")
+        } else if !entries.isEmpty, entries.allSatisfy({ used.contains(MisplacedSettings.place(of: $0)) }) {
+            return
+        } else if isRead {
+            fate = .ignored("mesh reads only \(name)", fix: "write \(name):, with its keys below it")
+        } else {
+            let service =
+                path.first == "services" && path.count > 1
+                ? "the service \(path[1])" : "each service that needs it"
+            fate = .ignored(
+                "mesh doesn't read it there", fix: "write it as \(name): directly into \(service)")
+        }
+        findings.append(
+            ComposeFinding(
+                file: entry.value.source.path, line: entry.line,
+                key: (path + [entry.key]).joined(separator: "."),
+                fate: fate))
+    }
+}

@@ -1,0 +1,184 @@
+import ArgumentParser
+import Glibc
+import Placement
+import SidecarProtocol
+
+struct Drain: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "drain",
+        abstract: "Move a host's workloads to other hosts, so that it can be shut down.",
+        discussion: """
+            Each instance stops there once its replacement is ready elsewhere. A workload with no other eligible host keeps \
+            running, and is listed with the reasons. An exclusive workload stops there first, and doesn't move while the host doesn't \
+            answer, unless --off says that it is off.
+
+            Services with volumes move with their data. With --off they start with their newest copies, whose ages are \
+            printed. One without such a copy waits until you name it: --accept-age 30m shop/db with an older copy, \
+            --empty shop/db with none. Its old host keeps its data.
+
+            Exit codes: 0 nothing runs there any more, and no service has its named volumes there; 1 something stays, and \
+            goes on running there.
+            """)
+
+    @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
+    @Flag(help: "The host is off, and stays off: exclusive workloads may start elsewhere.") var off = false
+    @Flag(
+        help:
+            "With --off: start from copies though most hosts don't answer, and this one may be the one that is cut off."
+    )
+    var yes = false
+
+    @Option(
+        name: .customLong("empty"),
+        help: ArgumentHelp(
+            "With --off: begin this one without its data, with an empty volume. May be repeated.",
+            valueName: "workload"))
+    var empties: [String] = []
+
+    @Option(
+        name: .customLong("accept-age"), parsing: .upToNextOption,
+        help: ArgumentHelp(
+            "With --off: an age and a workload, which begins with the newest copy that isn't older.",
+            valueName: "age workload"))
+    var accepted: [String] = []
+
+    @OptionGroup var options: ReportOptions
+
+    func validate() throws {
+        guard off || empties.isEmpty && accepted.isEmpty else {
+            throw ValidationError("--empty and --accept-age are for a host that is --off")
+        }
+        guard accepted.count % 2 == 0 else {
+            throw ValidationError("--accept-age takes an age and a workload: --accept-age 30m shop/db")
+        }
+    }
+
+    func answer() throws -> Answer {
+        if off { return try giveUp() }
+        let hosts = try DomainHosts.needed(options.place)
+        let before = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
+        var answer = try HostDuty.set(host, .drained, options)
+        var failures = try HostDuty.isAlive(host, hosts) ? try ExclusiveHome.empty(host, hosts) : []
+        failures += try waitForWork(hosts) + ownWork(hosts) + data(hosts)
+        let warnings = try before.map { try dataLeftBehind(since: $0, hosts) } ?? []
+        answer.warning = (warnings + failures).map { Table.visible($0) + "\n" }.joined()
+        guard !failures.isEmpty else { return answer }
+        let facts = JSON.object(["host": .text(host), "duty": .text("drained"), "done": .bool(false)])
+        let text = "\(host): isn't empty, and takes no new work until mesh hosts uncordon \(host)"
+        return Answer(text: (options.json ? "\(facts)" : text) + "\n", exitCode: 1, warning: answer.warning)
+    }
+
+    /// Waits until all instances have left that can.
+    ///
+    /// - Returns: why the others stay.
+    private func waitForWork(_ hosts: DomainHosts) throws -> [String] {
+        let begin = monotonicMilliseconds()
+        var told: Set<String> = []
+        while true {
+            let left = try HostDuty.left(on: host, hosts)
+            if left.isEmpty { return [] }
+            let view = try hosts.view()
+            func waits(_ name: WorkloadName) -> [BudgetWait] {
+                view.answers(to: name).filter { $0.host == host }.flatMap(\.waits)
+            }
+            for wait in left.flatMap(waits).map(\.wording)
+            where monotonicMilliseconds() - begin > 2_000 && told.insert(wait).inserted {
+                StandardError.write("mesh: \(Table.visible(wait))\n")
+            }
+            let stuck = left.filter { name in
+                waits(name).contains(where: \.isForGood)
+                    || !view.answers(to: name).contains { $0.host != host && $0.isWilling }
+            }
+            guard stuck.count == left.count, hosts.scope == .host || monotonicMilliseconds() - begin > 5_000
+            else {
+                usleep(20_000)
+                continue
+            }
+            let reasons = stuck.map { name in
+                let says =
+                    waits(name).map(\.wording)
+                    + view.answers(to: name).filter { $0.host != host }.map { "\($0.host) \($0.wording)" }
+                let why = says.isEmpty ? "there is no other host" : says.joined(separator: "; ")
+                return "\(name) stays on \(host): \(why)"
+            }
+            let advice = "If \(host) is permanently off: mesh hosts drain \(host) --off"
+            return try reasons + (HostDuty.isAlive(host, hosts) ? [] : [advice])
+        }
+    }
+
+    /// No other host takes the workloads that this one runs by orders of its own.
+    private func ownWork(_ hosts: DomainHosts) throws -> [String] {
+        let own = try hosts.all().first { $0.hostStatus.host == host && $0.isAlive }?.hostStatus.details.own
+        return (own ?? []).sorted().map { "\($0) stays on \(host), which keeps it for itself alone" }
+    }
+
+    /// The volumes that still have their home there, whether or not their services run.
+    private func data(_ hosts: DomainHosts) throws -> [String] {
+        try hosts.groups().filter { hosts.scope == .host || $0.home == host }.map {
+            "the data of \($0.title) is still on \(host): \($0.volumes.joined(separator: ", "))"
+        }
+    }
+
+    /// Data of workloads that have left, which hasn't gone with them.
+    ///
+    /// - Parameter before: the host's status before the drain.
+    private func dataLeftBehind(since before: HostStatus, _ hosts: DomainHosts) throws -> [String] {
+        let gone = Set(before.claims.keys.map(\.workload)).subtracting(try HostDuty.claims(of: host, hosts))
+        let (specs, paths) = (
+            try gone.sorted().compactMap { try hosts.order(of: $0)?.spec }, hosts.runner.paths
+        )
+        let lines = specs.flatMap { spec in
+            (spec.typed.map { UnnamedMount.all(of: $0, spec.images, paths) } ?? []).map { mount in
+                let rest = if case .bind = mount { "" } else { ", and is set aside there (mesh volume list)" }
+                return
+                    "warning: \(spec.workload) has left without \(mount.wording), which stays on \(host)\(rest)"
+            }
+        }
+        let unseen = specs.filter { $0.imageNames.contains { ImageStore(paths: paths).image($0) == nil } }
+        guard !unseen.isEmpty else { return lines }
+        // Only the drained host knows what these images declare. Its status tells within two heartbeats.
+        sleep(2)
+        let aside = try HostDuty.hostStatus(of: host, hosts).volumes.subtracting(before.volumes).filter {
+            volume in
+            volume.contains("@") && unseen.contains { volume.hasPrefix("\($0.workload)_") }
+        }
+        return lines
+            + aside.sorted().map { "warning: a volume that an image declares stays on \(host), as \($0)" }
+    }
+
+    /// By the operator's word nothing runs there any more, whatever it said last.
+    private func giveUp() throws -> Answer {
+        let hosts = try DomainHosts.needed(options.place)
+        let hostStatus = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
+        // One that was given up before may still have some that wait for it.
+        if try !hosts.placed().works.contains(where: { $0.home == host }) {
+            _ = try HostDuty.hostStatus(of: host, hosts)
+        }
+        guard try !HostDuty.isAlive(host, hosts) else {
+            throw Complaint("\(host) isn't off: it answers", fix: "leave --off away")
+        }
+        let pairs = stride(from: 0, to: accepted.count, by: 2).map {
+            (age: accepted[$0], workload: accepted[$0 + 1])
+        }
+        let lost = try LostHome(host, empty: empties, accepted: pairs, hosts)
+        if !yes { try lost.refuseMinority(of: try hosts.all(), host) }
+        let (begun, failures) = lost.carryOut(hosts)
+        let exitCode: Int32 = failures.isEmpty ? 0 : 1
+        if let hostStatus {
+            try hosts.send(.host(host, duty: PlacementOrder.removedDuty, labels: hostStatus.labels))
+        }
+        let waiting = try WaitingWork.all(hosts).filter { $0.home == host }
+        guard !options.json else {
+            let facts: JSON = .object([
+                "host": .text(host), "duty": .text("off"), "done": .bool(failures.isEmpty),
+                "begun": .list(begun.map { .text($0) }), "waiting": .list(waiting.map(\.json)),
+            ])
+            return Answer(text: "\(facts)\n", exitCode: exitCode, warning: failures)
+        }
+        return Answer(
+            text: Table.visible("\(host): off; once it is back, mesh hosts uncordon has it take work again")
+                + "\n"
+                + begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined(),
+            exitCode: exitCode, warning: failures)
+    }
+}

@@ -1,0 +1,71 @@
+// The config and the key files of a repository that is a directory here, or that another host of the domain keeps.
+
+import Glibc
+import Primitives
+import SidecarProtocol
+import SystemIO
+
+protocol RepositoryFiles {
+    /// - Parameter name: `config`, or `keys/NAME`.
+    /// - Returns: nil where it isn't there.
+    func read(_ name: String) throws -> [UInt8]?
+    func keyNames() throws -> [String]
+    func setAside(key name: String) throws
+}
+
+struct RepositoryDirectory: RepositoryFiles {
+    let path: String
+
+    func read(_ name: String) throws -> [UInt8]? {
+        guard FileStatus("\(path)/\(name)") != nil else { return nil }
+        return try FileContent.read("\(path)/\(name)", atMost: 1 << 16)
+    }
+
+    func keyNames() -> [String] { entries(of: path + "/keys").filter { ImageName.isDigest("sha256:" + $0) } }
+
+    func setAside(key name: String) throws {
+        let aside = path + "/keys-aside"
+        mkdir(aside, 0o700)
+        // Another host may have just done it.
+        guard Durable.rename("\(path)/keys/\(name)", to: "\(aside)/\(name)") || errno == ENOENT else {
+            throw DiskRoom.failure(aside)
+        }
+    }
+}
+
+/// Asks the other host's `HeldRepository`, as restic does.
+final class HeldRepositoryFiles: RepositoryFiles {
+    private let host: String
+    private let request: HostMessage
+    private let paths: MeshPaths
+    private var link: HostLink?
+
+    init(on host: String, volume: String, keyID: String, _ paths: MeshPaths) {
+        (self.host, request, self.paths) = (host, .repository(volume: volume, keyID: keyID), paths)
+    }
+
+    func read(_ name: String) throws -> [UInt8]? { try ask(.get, name) }
+
+    func keyNames() throws -> [String] {
+        let names = JSON(parsing: try ask(.get, "keys/") ?? [])?.list.compactMap { $0["name"].text } ?? []
+        return names.filter { ImageName.isDigest("sha256:" + $0) }
+    }
+
+    func setAside(key name: String) throws { _ = try ask(.delete, "keys/" + name) }
+
+    /// - Returns: the body; nil for any status but 200.
+    private func ask(_ method: RepositoryRequest.Method, _ name: String) throws -> [UInt8]? {
+        let response = try Complaint.at(host) {
+            let open = try link ?? RepositoryRelay.open(request, at: host, paths)
+            link = open
+            try open.send(Array("\(method.rawValue) /mesh/\(name) HTTP/1.1".utf8))
+            try open.send([UInt8]())
+            return try open.answerBytes(within: HostLink.silenceSeconds)
+        }
+        guard response.starts(with: "HTTP/1.1 200".utf8), let end = response.firstRange(of: [13, 10, 13, 10])
+        else {
+            return nil
+        }
+        return Array(response[end.upperBound...])
+    }
+}

@@ -1,0 +1,42 @@
+// The files that come with an order are written to this host's volumes. Frozen files never replace data (`GeneratedVolume`).
+
+import Glibc
+import Placement
+import Primitives
+import SidecarProtocol
+
+extension Runner {
+    func putFiles(of spec: WorkloadSpec) throws(RunnerFailure) {
+        let spared = spec.frozenVolumes.filter { volume in
+            var status = stat()
+            return lstat("\(files.paths.volumesFolder)/\(volume)", &status) == 0
+                || spec.typed?.writtenVolumes.contains(volume) == true
+                || [own, placing].contains {
+                    $0?.works.values.contains { $0.volumes.contains(volume) } == true
+                }
+        }
+        for file in spec.files where !spared.contains(spec.title(ofVolume: file.volume)) {
+            try put(file, of: spec.workload)
+        }
+    }
+
+    /// A volume that came along, as it is where the file was applied.
+    private func put(_ file: CarriedFile, of workload: WorkloadName) throws(RunnerFailure) {
+        let path = files.paths.volumeFolder(file.name, of: workload.namespace)
+        guard OwnFile.read(path, atMost: file.content.count) != file.content else { return }
+        var folder = files.paths.volumeFolder("", of: workload.namespace)
+        try OwnFile.makeFolder(folder)
+        // Any user of an image may enter a volume's folders.
+        for part in file.name.split(separator: "/").dropLast() {
+            folder += part + "/"
+            mkdir(folder, 0o755)
+            var status = stat()
+            guard lstat(String(folder.dropLast()), &status) == 0, status.st_mode & S_IFMT == S_IFDIR else {
+                throw RunnerFailure("\(folder) is no directory", fix: "remove it: mesh volume remove")
+            }
+        }
+        try OwnFile.replace(path, file.content)
+        chmod(path, mode_t(file.mode & 0o777))
+        if geteuid() == 0 { chown(path, file.user, file.group) }
+    }
+}

@@ -1,0 +1,99 @@
+import Applications
+import SidecarProtocol
+import Testing
+
+@testable import MeshCommand
+
+@Suite("Settings without effect")
+struct IgnoredSettingTests {
+    private func ignored(_ files: [String: String], _ paths: [String] = ["compose.yaml"]) throws -> [String] {
+        let plan = try ComposeFiles.plan(files, paths)
+        #expect(plan.refusals == [] && !plan.workloads.isEmpty)
+        return plan.findings.filter { if case .ignored = $0.fate { true } else { false } }.map(\.key)
+    }
+
+    @Test(
+        "a misplaced, misspelt or malformed x-mesh in a service is named, and the file still runs",
+        arguments: [
+            ("x-Mesh: {copies: 2}", "x-Mesh"), ("x-mseh: {copies: 2}", "x-mseh"),
+            ("x-mash: {egress: none}", "x-mash"),
+            ("x-mehs2: {backup: {to: /b}}", "x-mehs2"), ("x-mesh.copies: 2", "x-mesh.copies"),
+            ("x-mesh: 'copies:2'", "x-mesh"), ("deploy: {x-mesh: {copies: 2}}", "deploy.x-mesh"),
+            ("labels: [x-mesh.copies=2]", "labels.x-mesh.copies"),
+            ("logging: {options: {x-mesh: {copies: 2}}}", "logging.options.x-mesh"),
+            ("volumes: [{type: volume, target: /d, x-mesh: {copies: 2}}]", "volumes.x-mesh"),
+        ])
+    func inService(_ line: String, _ key: String) throws {
+        #expect(
+            try ignored(["compose.yaml": "services:\n  db:\n    image: a\n    \(line)\n"]) == [
+                "services.db." + key
+            ])
+    }
+
+    @Test("so is one at the top, on a volume or a network, in an override or in an included file")
+    func elsewhere() throws {
+        let (db, own) = ("services: {db: {image: a}}\n", "x-mesh: {copies: 2}")
+        #expect(
+            try ignored([
+                "compose.yaml": db + "\(own)\nvolumes: {data: {\(own)}}\nnetworks: {net: {\(own)}}\n"
+            ])
+                == ["x-mesh", "volumes.data.x-mesh", "networks.net.x-mesh"])
+        #expect(
+            try ignored(["compose.yaml": db, "more.yaml": own], ["compose.yaml", "more.yaml"]) == ["x-mesh"])
+        #expect(try ignored(["compose.yaml": "include: [part.yaml]\n", "part.yaml": db + own]) == ["x-mesh"])
+    }
+
+    @Test("anchors that services use, secrets' commands and other tools' extensions are left alone")
+    func lawful() throws {
+        let text = """
+            x-mesh: &own
+              copies: 2
+            x-defaults: &defaults {image: a, x-mesh: {egress: none}}
+            x-meta: {version: 1}
+            services:
+              db: {image: a, x-mesh: *own, x-test: {command: true}, secrets: [key]}
+              web: {<<: *defaults}
+              empty: {image: a, x-mesh: }
+            secrets: {key: {x-mesh: {command: pass show key}}}
+            """
+        #expect(try ignored(["compose.yaml": text]) == [])
+    }
+
+    @Test(
+        "copies, backups and takeovers name each kind of data that they miss",
+        arguments: [
+            ("volumes: ['data:/d']\ncopies: 2", ""), ("volumes: ['/srv/d:/d']", ""),
+            ("volumes: ['data:/d', '/srv/d:/e:ro', '/dev/dri:/dev/dri', '/etc/localtime:/l']\ncopies: 2", ""),
+            (
+                "volumes: ['data:/d', '/run/media/d:/e']\ncopies: 2",
+                "copies has no effect on the host's /run/media/d"
+            ),
+            (
+                "volumes: ['/srv/d:/d']\ncopies: 2\nbackup: {to: /b}",
+                "copies and backup have no effect on the host's /srv/d"
+            ),
+            ("takeover: yes", "takeover has no effect without a named volume"),
+            (
+                "volumes: ['data:/d']\ninstances: each-host\nbackup: {to: /b}",
+                "backup has no effect on a service that runs on each host"
+            ),
+        ])
+    func gaps(_ lines: String, _ expected: String) throws {
+        #expect(try gaps([lines]) == (expected.isEmpty ? [] : ["default/w0: " + expected]))
+    }
+
+    @Test("services that are tied by a volume can't have two places")
+    func twoPlaces() throws {
+        let places = ["/a", "/a", "/b"].map { "volumes: ['data:/d']\nbackup: {to: \($0)}" }
+        #expect(try gaps([places[0], places[1]]) == [] && gaps([places[0], places[2]]).count == 1)
+    }
+
+    private func gaps(_ configs: [String]) throws -> [String] {
+        let workloads = try configs.enumerated().map { number, lines in
+            let text = "mesh: 1\nworkload: w\(number)\nimage: no-such-image\n\(lines)\n"
+            let compiled = try ConfigurationCompiler.compile(Array(text.utf8), file: "w.yaml")
+            return AppliedWorkload(compiled.configuration, source: "/w.yaml", folder: "/")
+        }
+        return IgnoredSettings.gaps(in: workloads, isInDomain: true, .current()).values.joined().map(\.what)
+    }
+}

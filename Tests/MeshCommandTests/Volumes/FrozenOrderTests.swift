@@ -1,0 +1,102 @@
+import Placement
+import Primitives
+import SidecarProtocol
+import Testing
+
+@testable import MeshCommand
+
+@Suite("Frozen files, and the homes of shared volumes")
+struct FrozenOrderTests {
+    private func file(_ name: String) -> CarriedFile {
+        CarriedFile(name: name, mode: 0o644, user: 0, group: 0, content: [1])
+    }
+
+    /// As 0.2.0 has signed it.
+    private func reader(_ mount: String = "data:/data:ro") throws -> WorkloadSpec {
+        let text = "mesh: 1\nworkload: web\nimage: a\nvolumes: ['\(mount)', 'secrets.key:/key:ro']\n"
+        let configuration = try ConfigurationCompiler.compile(Array(text.utf8), file: "web.yaml")
+            .configuration
+        var workload = AppliedWorkload(configuration, source: "/web.yaml", folder: "/")
+        workload.spec.files = [file("secrets.key"), file("data/rows")]
+        return workload.spec(continuing: nil)
+    }
+
+    private func work(_ name: String, _ volumes: [String], on home: String) throws -> PlacedList.Work {
+        var work = PlacedList.Work(try WorkloadName(argument: name))
+        (work.volumes, work.place.home) = (volumes, home)
+        return work
+    }
+
+    private func hosts(running spec: WorkloadSpec, on running: String) -> [HostStatus] {
+        ["a", "b"].map { name in
+            var status = HostStatus(host: name, begun: 1)
+            if name == running {
+                status.claims[Slot(spec.workload)] = .init(epoch: 1, version: 1, standing: .ready)
+            }
+            return status
+        }
+    }
+
+    @Test("only the names and shapes that mesh itself writes are generated")
+    func generated() {
+        let directory = "configmap-web" + GeneratedVolume.suffix(of: ["a.conf", "b/c.conf"])
+        let own = [
+            [GeneratedVolume.name(ofFile: "/etc/a")], ["secrets.key"], ["configs.a.web"], ["secret-tls.key"],
+            [directory + "/b/c.conf", directory + "/a.conf"],
+        ]
+        let users = [
+            ["data"], ["file-store"], ["secrets.d/a"], ["secret-data/a"], ["pod-cache/a"],
+            [directory + "/a.conf"],
+        ]
+        for names in own + users {
+            let files = names.map(file)
+            #expect(GeneratedVolume.isOne(files[0].volume, with: files) == own.contains(names), "\(names)")
+        }
+    }
+
+    @Test(
+        "a disarmed order keeps its secrets and its launch, and is tied to the data only where it runs there")
+    func disarmed() throws {
+        let (spec, db) = (try reader(), try work("db", ["default/data"], on: "a"))
+        #expect(spec.frozenVolumes == ["default/data"] && spec.untiedVolumes == ["default/data"])
+        for running in ["a", "b", "none"] {
+            let next = FrozenOrders.disarmed(spec, among: [db], on: hosts(running: spec, on: running))
+            #expect(next.files == [file("secrets.key")] && next.launchVersion == spec.launchVersion)
+            #expect(next.place.home == (running == "b" ? "" : "a"))
+            #expect(next.untiedVolumes == (running == "b" ? ["default/data"] : []))
+            #expect(FrozenOrders.disarmed(next, among: [db], on: hosts(running: spec, on: running)) == next)
+        }
+        var leased = db
+        leased.place.data.takesOver = true
+        let next = FrozenOrders.disarmed(spec, among: [leased], on: hosts(running: spec, on: "a"))
+        #expect(next.frozenVolumes.isEmpty && next.place.home.isEmpty)
+    }
+
+    @Test("files of a volume that nothing writes stay, and a service that writes its own is tied to its host")
+    func withoutOwner() throws {
+        let (spec, writer) = (try reader(), try reader("data:/data"))
+        #expect(FrozenOrders.disarmed(spec, among: [], on: hosts(running: spec, on: "b")) == spec)
+        let next = FrozenOrders.disarmed(writer, among: [], on: hosts(running: writer, on: "b"))
+        #expect(next.frozenVolumes.isEmpty && next.place.home == "b" && next.volumes == ["default/data"])
+    }
+
+    @Test("warnings are stored with an order, and change no version")
+    func warnings() throws {
+        var spec = try reader()
+        let version = spec.version(turn: 0)
+        spec.ignoredSettings = [
+            ConfigurationError("one", fix: "two"), ConfigurationError("three", fix: "four"),
+        ]
+        #expect(try WorkloadSpec(canonical: spec.encoded()) == spec && spec.version(turn: 0) == version)
+    }
+
+    @Test("volumes that applied workloads tie together are one group, with the hosts that have all of them")
+    func homes() throws {
+        var homes = VolumeHomes(
+            standing: [try work("db", ["x"], on: "a")], applied: [["x", "y"], ["y", "z"], ["w"]])
+        #expect(homes.group(of: ["z"]) == ["x", "y", "z"] && homes.group(of: ["w"]) == ["w"])
+        #expect(homes.hosts(of: ["x", "y"]) == ["a"] && homes.hosts(of: ["w"]) == nil)
+        homes.note(["w"], on: "b")
+        #expect(homes.hosts(of: ["x", "w"]) == [])
+    }
+}
