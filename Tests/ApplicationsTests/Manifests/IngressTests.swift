@@ -53,6 +53,7 @@ import Testing
         "a guarded rule that can't be followed closes all that it may match",
         arguments: [
             ("mesh/site-pasword: 'a:b'", "/admin", "/admin"),
+            ("mesh/from: 10.0.0.1", "/admin", "/admin"),
             ("haproxy.org/allow-list: 10.0.0.1", "/admin", "/admin"),
             ("mesh/site-password: 'a:b'", "/admin(/|$)(.*)", "/admin"),
             ("konghq.com/plugins: key", "/a/v[12]/b", "/a"),
