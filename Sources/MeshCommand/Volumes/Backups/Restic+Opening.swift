@@ -17,7 +17,7 @@ extension Restic {
     ///
     /// - Returns: its id.
     func open(at place: BackupPlace) throws -> String {
-        try inTurn { scratch in
+        let id = try inTurn { scratch in
             var failure: (any Error)?
             if try files?.read("config") != nil {
                 try refuseUnwritable()
@@ -34,6 +34,8 @@ extension Restic {
             }
             return try enter(place, scratch)
         }
+        try place.refuse(other: id)
+        return id
     }
 
     /// For a restore, which changes nothing in the repository.
@@ -84,15 +86,12 @@ extension Restic {
             command.keyHint = try repairKeyFiles(for: command, scratch)
             return try identity(by: command)
         }
-        let id: String
-        do { id = try repairedIdentity() } catch {
+        do { return try repairedIdentity() } catch {
             guard try place.otherKeys().contains(where: { try addOwnKey(by: $0, scratch) }) else {
                 throw error
             }
-            id = try repairedIdentity()
+            return try repairedIdentity()
         }
-        try place.refuse(other: id)
-        return id
     }
 
     // MARK: Key files
