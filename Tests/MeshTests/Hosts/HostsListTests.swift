@@ -43,7 +43,7 @@ struct HostsListTests {
                         && known.allSatisfy { $0["here"].isTrue && $0["version"].text != nil }
                 }
             }
-            try await hosts[0].succeed(["mesh", "node", "stop"])
+            await hosts[0].stopHard()
             try await web(hosts[1])
             let page = try await hosts[2].launch("client", ["--call", "web"], curl).outcome()
             #expect(page.line == "from b", "\(page)")
