@@ -1,4 +1,7 @@
 // A new volume begins as what the image has at its place: files, owners and all.
+//
+// An image that has nothing there leaves the volume *blank*, and the next image fills it. Otherwise a reader that starts
+// first would leave a database with a directory that it can't write.
 
 import CLinuxShims
 import Glibc
@@ -7,33 +10,81 @@ import SystemIO
 enum VolumeFilling {
     /// A draft is locked for as long as a launch fills it.
     private static let draftPrefix = ".filling-"
+    /// The nanoseconds of a blank volume's time of modification. A program's first file ends the mark for good.
+    private static let blankMark = 1
 
-    /// Does nothing where the volume is there. Others that fill it at the same time have the same to put there.
+    /// Does nothing where the volume is there, unless it is blank. Of launches that fill it at the same time, the first one counts.
     ///
     /// - Parameters:
     ///   - root: the image's files.
     ///   - target: the volume's place there.
     static func fill(_ folder: String, from root: Int32, at target: String) throws(LaunchFailure) {
-        guard !Folders.exists(folder) else { return }
         let end = folder.lastIndex(of: "/") ?? folder.startIndex
         let parent = String(folder[..<end])
+        let place = mesh_open_inside(root, target, Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
+        defer { if place >= 0 { close(place) } }
+        // A draft has this name while its files move into the blank volume, so that other launches wait for it.
+        let moving = "\(parent)/\(draftPrefix)\(folder[end...].dropFirst()).moving"
+        if Folders.exists(folder), place < 0 || !isBlank(folder) { return wait(for: moving) }
         removeAbandonedDrafts(in: parent)
         let (draft, lock) = try makeDraft(in: parent, for: folder)
         defer { close(lock) }
-        let place = mesh_open_inside(root, target, Int32(MESH_PLACE_ONLY) | O_DIRECTORY)
-        defer { if place >= 0 { close(place) } }
         if place >= 0, let path = ImageTree.path(of: place) { try copy(path, to: draft) }
+        if isAsNew(draft) {
+            let now = timespec(tv_sec: time(nil), tv_nsec: blankMark)
+            futimens(lock, [now, now])
+        }
         // Another workload may have mounted the volume meanwhile, though it is still empty.
         guard mesh_rename_new(draft, folder) < 0 else {
             Durable.syncName(folder)
             return
         }
         let code = errno
-        Folders.remove(draft)
+        defer { Folders.remove(draft) }
         guard code == EEXIST || code == ENOTEMPTY else {
             throw LaunchFailure("can't make the volume \(folder): \(errorText(code))", fix: "")
         }
+        guard !isAsNew(draft), mesh_rename_new(draft, moving) == 0 else { return wait(for: moving) }
+        defer { Folders.remove(moving) }
+        if isBlank(folder) { try move(moving, into: folder) }
     }
+
+    // MARK: Blank volumes
+
+    private static func wait(for draft: String) {
+        let lock = open(draft, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+        guard lock >= 0 else { return }
+        flock(lock, LOCK_EX)
+        close(lock)
+    }
+
+    /// Whether it is empty, and has the owner and mode of a new directory.
+    private static func isAsNew(_ folder: String) -> Bool {
+        var status = stat()
+        return lstat(folder, &status) == 0 && status.st_mode == S_IFDIR | 0o755 && status.st_uid == geteuid()
+            && status.st_gid == getegid() && FileBytes.names(in: folder).isEmpty
+    }
+
+    private static func isBlank(_ folder: String) -> Bool {
+        var status = stat()
+        return lstat(folder, &status) == 0 && status.st_mtim.tv_nsec == blankMark && isAsNew(folder)
+    }
+
+    /// The directory itself stays, since other programs may have mounted it.
+    private static func move(_ draft: String, into folder: String) throws(LaunchFailure) {
+        var status = stat()
+        let what = "can't fill the volume \(folder)"
+        try checked(lstat(draft, &status), what)
+        try checked(chown(folder, status.st_uid, status.st_gid), what)
+        try checked(chmod(folder, status.st_mode & 0o7777), what)
+        for name in FileBytes.names(in: draft)
+        where mesh_rename_new("\(draft)/\(name)", "\(folder)/\(name)") < 0 && errno != EEXIST {
+            throw LaunchFailure("\(what): \(errorText(errno))", fix: "make room on that disk")
+        }
+        Durable.syncName(folder + "/.")
+    }
+
+    // MARK: New volumes
 
     /// A folder for any user, where there is none. Several programs may make it at the same time.
     static func makeEmpty(_ folder: String) throws(LaunchFailure) {

@@ -1,4 +1,4 @@
-// A `cp` that waits for a file stands for a slow disk.
+// A new volume gets an image's files. A `cp` that waits for a file stands for a slow disk.
 
 import Testing
 
@@ -34,6 +34,33 @@ struct VolumeFillingTests {
                 "unshare", "-m", "bash", "-ec", Self.script, "bash", mesh.state, image, mesh.work,
                 within: .seconds(180))
             #expect(outcome.output == "drafts: 1\ndrafts: 1\ndrafts: 2\ndata\n", "\(outcome)")
+        }
+    }
+
+    @Test(
+        "a volume that a reader has made gets the next image's files and owner, but one that was used doesn't",
+        arguments: [Setting(.veth, .root), Setting(.veth, .ordinary)])
+    func readerFirst(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            let image = try await ImageMaker(mesh: mesh).make("one")
+            _ = try await mesh.host("chmod", "-R", "a+rX", image)
+            let script = #"""
+                trap 'mesh node stop >&2' EXIT
+                mesh image import "$1" one >&2
+                run() { mesh-launch --image one --volume "$1" -- sh -c "$2"; }
+                run rows:/rows:ro 'echo ready; until [ -e /rows/own ]; do sleep 0.1; done; cat /rows/file' | {
+                    read -r _
+                    run rows:/data 'stat -c %u /data; touch /data/own'
+                    cat
+                }
+                run emptied:/rows 'touch /rows/a; rm /rows/a'
+                run emptied:/data 'ls -A /data; stat -c %u /data'
+                run given:/rows 'chown 26 /rows'
+                run given:/data 'ls -A /data; stat -c %u /data'
+                """#
+            let outcome = try await mesh.start(["bash", "-ec", script, "bash", image], as: "script")
+                .outcome(within: .seconds(120))
+            #expect(outcome.output == "33\nfrom the image\n0\n26\n", "\(outcome)")
         }
     }
 }
