@@ -170,7 +170,10 @@ struct SharedPlaceTests {
             let (a, backup) = (hosts[0], "backup: {to: /srv/backups}")
             try await a.installSecondRelease()
             try await importImage(on: a)
-            let keys = try await apply(["one": backup, "two": backup], on: a)
+            // One after the other, since the release may otherwise make the repository twice.
+            var keys = try await apply(["one": backup], on: a)
+            try await awaitStates(["ok"], on: a)
+            keys += try await apply(["one": backup, "two": backup], on: a)
             try #require(keys.count == 2)
             try await awaitStates(["bad", "ok"], on: a)
             try await a.upgrade()
