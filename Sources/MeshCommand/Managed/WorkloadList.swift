@@ -14,17 +14,20 @@ struct WorkloadList {
     /// - Parameter scopes: this host's own first.
     init(_ scopes: [DomainHosts]) throws(Complaint) {
         rows = try scopes[0].runner.list()
-        for hosts in scopes { try add(hosts) }
-        // mesh's own workloads are shown where something is the matter with them.
         var works: [PlacedList.Work] = []
-        for hosts in scopes { works += try hosts.placed().works }
+        for hosts in scopes {
+            let list = try hosts.placed()
+            try add(list, of: hosts)
+            works += list.works
+        }
+        // mesh's own workloads are shown where something is the matter with them.
         let intruders = ReservedNamespace.intruders(among: works)
         rows = rows.filter { !$0.workload.isHidden(besides: intruders) || $0.state == .waiting }
             .sorted { $0.slot < $1.slot }
     }
 
-    private mutating func add(_ hosts: DomainHosts) throws(Complaint) {
-        let (list, view) = (try hosts.placed(), try hosts.view())
+    private mutating func add(_ list: PlacedList, of hosts: DomainHosts) throws(Complaint) {
+        let view = try hosts.view()
         setbacks += view.setbacks.map { host, setback in
             "\(setback.workload) \(setback.wording(on: hosts.scope == .host ? nil : host))"
         }
