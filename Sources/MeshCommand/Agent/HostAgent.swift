@@ -129,7 +129,7 @@ final class HostAgent {
         let hasSites = SiteAgent.isNeeded(paths)
         if hasSites { start("sites", retry: 0) { try SiteAgent(paths).run() } }
         // Its questions would keep an idle runner alive.
-        if !hasSites, DomainHosts.running(paths) == nil, known.allSatisfy({ $0.backupOwner == nil }) {
+        if !hasSites, DomainHosts.running(paths) == nil, known.allSatisfy(\.backups.isEmpty) {
             exit(0)
         }
         let own = ImageHost.ownName(paths)

@@ -16,7 +16,7 @@ enum VolumeChecks {
                     : hostStatuses.first { $0.host == group.home }?.details.record(of: volume)
                 return (group.copies > 1 ? [copies(group, hostStatuses, record?.trouble ?? "")] : [])
                     + takeover(group, paths)
-                    + (group.backupOwner == nil ? [] : [backups(group, record?.backups ?? .init(), paths)])
+                    + (group.backups.isEmpty ? [] : [backups(group, record?.backups ?? .init(), paths)])
             }
     }
 
@@ -55,7 +55,7 @@ enum VolumeChecks {
     private static func backups(_ group: VolumeGroup, _ noted: VolumeRecord.Backups, _ paths: MeshPaths)
         -> Finding
     {
-        let settings = group.backupOwner?.place.data.backup ?? BackupSettings()
+        let settings = group.backups.first ?? BackupSettings()
         let state = noted.counting(for: settings)
         func ago(_ time: UInt64) -> String {
             time == 0 ? "never" : Amount.span(seconds: max(0, WallClock.now() - Int(time))) + " ago"

@@ -66,7 +66,7 @@ struct BackupKey {
 
     /// Whether this host may run the service, and lacks its key.
     static func isMissing(for group: VolumeGroup, _ paths: MeshPaths) -> Bool {
-        guard let settings = group.backupOwner?.place.data.backup, !settings.keyID.isEmpty else {
+        guard let settings = group.backups.first, !settings.keyID.isEmpty else {
             return false
         }
         return held(settings, of: group.volumes[0], paths) == nil
@@ -76,7 +76,7 @@ struct BackupKey {
     /// This host's, or else another host's.
     @discardableResult
     static func needed(for group: VolumeGroup, _ paths: MeshPaths) throws -> BackupKey {
-        let settings = group.backupOwner?.place.data.backup ?? BackupSettings()
+        let settings = group.backups.first ?? BackupSettings()
         if let key = held(settings, of: group.volumes[0], paths) { return key }
         let others = try DomainHosts.ofVolumes(paths)?.all().filter(\.isAlive).map(\.hostStatus).filter {
             $0.details.copiesVolumes && $0.host != ImageHost.ownName(paths)
@@ -100,7 +100,7 @@ struct BackupKey {
     static func answer(to peer: HostPeer, for group: VolumeGroup, _ paths: MeshPaths) throws
         -> HostMessage
     {
-        guard peer.mayRun(group.workloads), let settings = group.backupOwner?.place.data.backup,
+        guard peer.mayRun(group.workloads), let settings = group.backups.first,
             let key = held(settings, of: group.volumes[0], paths)
         else {
             throw Complaint(

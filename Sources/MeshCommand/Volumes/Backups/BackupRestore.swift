@@ -69,9 +69,9 @@ enum BackupRestore {
         throws -> Restic
     {
         let group = try VolumeGroup.known(paths).first {
-            $0.volumes.contains(volume.title) && $0.backupOwner != nil
+            $0.volumes.contains(volume.title) && !$0.backups.isEmpty
         }
-        var settings = group?.backupOwner?.place.data.backup ?? BackupSettings()
+        var settings = group?.backups.first ?? BackupSettings()
         if let repository {
             settings.repository = try PolicyGrammar.stated { () throws(ConfigurationError) in
                 try BackupSettings.repository(repository)

@@ -15,7 +15,7 @@ struct BackupTrial {
 
     /// One for each member that has a check, and needs no other service.
     static func all(of group: VolumeGroup, _ paths: MeshPaths) -> [BackupTrial] {
-        guard group.backupOwner?.place.data.backup?.startsOnTrial == true,
+        guard group.backups.first?.startsOnTrial == true,
             let name = try? WorkloadName(
                 namespace: "mesh", name: "trial-" + SnapshotStore.key(of: group.volumes))
         else { return [] }

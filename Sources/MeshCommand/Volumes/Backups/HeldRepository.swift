@@ -18,7 +18,7 @@ struct HeldRepository {
     /// Answers requests until the other host hangs up. The home may write, and any host that may run the service may read.
     static func serve(_ volume: String, keyID: String, over link: HostLink, _ hosts: DomainHosts) throws {
         let (group, paths) = (try hosts.group(withVolume: volume), hosts.runner.paths)
-        guard let settings = group.backupOwner?.place.data.backup, settings.host == ImageHost.ownName(paths),
+        guard let settings = group.backups.first, settings.host == ImageHost.ownName(paths),
             link.peer.mayRun(group.workloads)
         else {
             throw Complaint(
@@ -26,7 +26,8 @@ struct HeldRepository {
                 fix: "see the service's backup: and mesh hosts")
         }
         // An outline has no hash of a password.
-        let isUntold = group.backupOwner?.isOutline == true && settings.keyID.isEmpty
+        let owner = group.members.first { $0.spec.place.data.backup != nil }
+        let isUntold = owner?.spec.isOutline == true && settings.keyID.isEmpty
         guard isUntold ? [UInt8](hex: keyID)?.count == 12 : keyID == BackupKey.id(of: settings) else {
             throw Complaint("its backups of \(volume) have another key", fix: "check RESTIC_PASSWORD")
         }

@@ -37,9 +37,10 @@ final class Restic {
         if let host = settings.host {
             command.repository = HeldRepository.folder(of: volume, keyID: key.id, paths)
             // A host that has left its domain still has the backups that it kept there.
-            let isKnown =
+            func isKnown() throws -> Bool {
                 try DomainHosts.ofVolumes(paths)?.all().contains { $0.hostStatus.host == host } ?? false
-            if host != ImageHost.ownName(paths), isKnown || FileStatus(command.repository) == nil {
+            }
+            if host != ImageHost.ownName(paths), try isKnown() || FileStatus(command.repository) == nil {
                 let relay = try RepositoryRelay(to: host, volume: volume, keyID: key.id, paths)
                 (command.relay, command.repository) = (relay, relay.repository)
                 files = HeldRepositoryFiles(on: host, volume: volume, keyID: key.id, paths)

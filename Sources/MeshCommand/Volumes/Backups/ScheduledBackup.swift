@@ -164,9 +164,6 @@ extension VolumeRecord.Backups {
 }
 
 extension VolumeGroup {
-    /// The first member that asks for backups; they hold the volumes of all.
-    var backupOwner: WorkloadSpec? { members.map(\.spec).first { $0.place.data.backup != nil } }
-
-    /// The settings of all members that ask for backups, the owner's first.
+    /// The settings of all members that ask for backups. The first names the place and the key for the volumes of all.
     var backups: [BackupSettings] { members.compactMap(\.spec.place.data.backup) }
 }
