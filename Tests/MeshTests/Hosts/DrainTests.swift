@@ -13,7 +13,6 @@ struct DrainTests {
         let a = hosts[0]
         let image = try await ImageMaker(mesh: a.mesh).make(
             "box", ["sh", "busybox"], config: volume.map { ["config.volume=\($0)"] } ?? [])
-        try await a.succeed(["chmod", "-R", "a+rX", image])
         try await a.type("image", "import", image, "box")
         try await apply(services, on: a)
         try await DataTests().join(Array(hosts[1...]), to: a)

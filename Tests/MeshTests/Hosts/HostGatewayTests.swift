@@ -8,11 +8,12 @@ import Testing
 struct HostGatewayTests {
     private static let archive = ReleasedTests.release + "/../d400dae/bin.tar.xz"
 
-    /// A workload that names each client, and then echoes.
+    /// Holds the program, which every host may have to run.
     private let share: String
 
     init() throws { share = try NetworkShare.directory() }
 
+    /// A workload that names each client, and then echoes.
     private func echo(_ name: String, on host: Host, at address: String = "0.0.0.0", _ lines: String...)
         throws -> String
     {

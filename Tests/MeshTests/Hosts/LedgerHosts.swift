@@ -44,7 +44,6 @@ struct LedgerHosts {
             volumes: {data: {}}
 
             """, to: "compose.yaml")
-        try await first.succeed(["chmod", "-R", "a+rX", image])
         try await type(first, "image", "import", image, "ledger")
         try await type(first, "apply", "--invite", "1", "compose.yaml")
         try await grows()

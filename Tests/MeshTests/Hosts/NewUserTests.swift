@@ -65,7 +65,6 @@ struct NewUserTests {
             let logins = try hosts.map { try Login($0, person) }
             let layout = try await ImageMaker(mesh: hosts[0].mesh).make(
                 "page", ["busybox"], more: "echo page >srv/index.html")
-            try await hosts[0].succeed(["chmod", "-R", "a+rX", layout])
             let imported = try await logins[0].type("mesh image import \(layout) page")
             #expect(imported.isSuccess, "\(imported)")
             try logins[0].write(

@@ -12,7 +12,6 @@ struct SafeguardTests {
             "box", ["busybox"],
             more: "mkdir srv/admin; echo blog >srv/index.html; echo admin >srv/admin/index.html",
             config: config)
-        try await host.succeed(["chmod", "-R", "a+rX", image])
         try await host.type("image", "import", image, "box")
     }
 

@@ -59,7 +59,6 @@ private struct Shop {
         (self.hosts, readers) = (hosts, hasOneReader ? ["report"] : ["report", "audit"])
         let a = hosts[0]
         let image = try await DataTests().shopImage(a.mesh, with: ["redis-server", "redis-cli"])
-        try await a.succeed(["chmod", "-R", "a+rX", image])
         try await type(a, "image", "import", image, "shop")
         let reader = "image: shop, command: [busybox, sleep, infinity], stop_signal: SIGKILL"
         let backup = "x-mesh: {backup: {to: \"host:c\", password: \(Shop.password)}}"

@@ -36,7 +36,7 @@ struct ImageMaker {
         echo from the image >"$root/data/file"
         """
 
-    /// Makes an OCI layout, which `mesh image import` takes.
+    /// Makes an OCI layout, which any user can give to `mesh image import`.
     ///
     /// - Parameters:
     ///   - more: what a shell does in the tree besides.
@@ -57,6 +57,7 @@ struct ImageMaker {
             umoci init --layout "$layout" && umoci new --image "$layout:1"
             umoci raw add-layer --image "$layout:1" "$root.tar"
             umoci config --image "$layout:1" "${options[@]}"
+            chmod -R a+rX "$layout"
             """
         let arguments = options.map { "'\($0.replacingOccurrences(of: "'", with: "'\\''"))'" }
         let made = try await mesh.start(

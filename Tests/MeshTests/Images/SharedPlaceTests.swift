@@ -10,7 +10,6 @@ struct SharedPlaceTests {
     private func importImage(on host: Host) async throws {
         try Skip.unlessInstalled("restic")
         let image = try await ImageMaker(mesh: host.mesh).make("box", ["sh", "busybox"])
-        try await host.succeed(["chmod", "-R", "a+rX", image])
         try await host.type("image", "import", image, "box")
     }
 

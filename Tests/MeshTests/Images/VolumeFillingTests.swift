@@ -43,7 +43,6 @@ struct VolumeFillingTests {
     func readerFirst(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
             let image = try await ImageMaker(mesh: mesh).make("one")
-            _ = try await mesh.host("chmod", "-R", "a+rX", image)
             let script = #"""
                 trap 'mesh node stop >&2' EXIT
                 mesh image import "$1" one >&2
