@@ -55,6 +55,7 @@ struct Deployment {
         var shared: [WorkloadName: PlacementOrder.Subject] = [:]
         if let domain = hosts[.domain], !operated.isEmpty {
             try domain.waitUntilHeard()
+            try domain.waitForNewHosts()
             if let note = try SealChecks.note(of: operated, domain) { notes.append(note) }
             let needed = workloads.filter { operated.contains($0.spec.workload) }.flatMap(\.spec.needs)
             let sharing = try Sharing(operated.union(needed.map(\.workload)), with: domain)

@@ -12,7 +12,7 @@ extension DomainHosts {
     }
 
     /// A wait that takes longer is told, with its reason.
-    private static let silentMilliseconds = 2_000
+    static let silentMilliseconds = 2_000
     /// The time that other hosts have to answer an order, before their answers count.
     private static let answerMilliseconds = 1_500
 

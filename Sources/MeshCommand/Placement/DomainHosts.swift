@@ -41,9 +41,12 @@ struct DomainHosts {
     static func couldTakePart(_ paths: MeshPaths) -> Bool {
         if let register = FileStatus(paths.hostsFile), register.size > 3 { return true }
         guard let files = try? TrustFiles(paths), !files.hasRootKey else { return false }
-        let names = files.issuer?.contents.names ?? []
-        // One that may run nothing of others has no use for it.
-        return names.contains(.meshOwn) && names.count > 1
+        return couldTakePart(running: files.issuer?.contents.names ?? [])
+    }
+
+    /// A host that may run only mesh's own workloads takes no part.
+    static func couldTakePart(running names: [IdentityPattern]) -> Bool {
+        names.contains(.meshOwn) && names.count > 1
     }
 
     func ask(_ request: RunnerRequest) throws(Complaint) -> RunnerAnswer {
@@ -129,28 +132,18 @@ struct DomainHosts {
             fix: "see mesh logs hosts, and mesh ps --wide")
     }
 
-    /// Whether a host that has just joined has no final answer yet. It sends its first status late, and then lacks the order's key
-    /// for a moment.
-    func awaitsNewHost(_ answers: [HostAnswer]) -> Bool {
-        let heard = answers.filter { $0.refusal?.kind != .obstacle }.map(\.host)
-        let since = Int64(WallClock.now()) * 1_000 - Int64(DomainHosts.beginningMilliseconds)
-        return otherHosts().contains { host in
-            host.isHere && !heard.contains(host.name) && host.firstSeen.milliseconds > since
-        }
-    }
-
     /// The hosts of the domain that have sent no status, which no answer speaks of.
     func unheard(_ answers: [HostAnswer]) -> [String] {
         Set(otherHosts().map(\.name)).subtracting(answers.map(\.host)).sorted()
     }
 
     /// As the node knows them; none where it doesn't answer.
-    private func otherHosts() -> [KnownHost] {
+    func otherHosts() -> [KnownHost] {
         ((try? HostsList.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
     }
 
     /// How long a busy host may take to begin its part of the domain's state.
-    private static let beginningMilliseconds = 30_000
+    static let beginningMilliseconds = 30_000
 
     /// The first work would all go to the hosts that are heard first. Some hosts may take no part, and are never heard.
     private func waitForOthers() throws(Complaint) {
@@ -175,6 +168,7 @@ struct DomainHosts {
         let runner = try RunnerClient.started(place)
         let hosts = try DomainHosts(runner, begins: true) ?? DomainHosts(own: runner)
         try hosts.waitUntilHeard()
+        try hosts.waitForNewHosts()
         return hosts
     }
 }

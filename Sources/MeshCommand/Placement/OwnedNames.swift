@@ -43,6 +43,7 @@ struct OwnedNames {
             let hosts = try DomainHosts(runner, begins: !isTrial)
         else { return }
         try? hosts.waitUntilHeard()
+        try hosts.waitForNewHosts()
         let names = OwnedNames(
             hosts: hosts, list: try hosts.placed(), known: try hosts.all(),
             own: Set(try DomainHosts(own: runner).placed().works.map(\.workload)))
@@ -62,6 +63,7 @@ struct OwnedNames {
     static func ofDomain(_ runner: RunnerClient) throws -> Set<WorkloadName>? {
         guard let hosts = try DomainHosts(runner) else { return [] }
         try hosts.waitUntilHeard()
+        try hosts.waitForNewHosts()
         guard try OwnedNames(hosts: hosts, list: PlacedList(), known: [], own: []).knowsDomain() else {
             return nil
         }

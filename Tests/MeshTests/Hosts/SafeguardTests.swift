@@ -186,6 +186,33 @@ struct SafeguardTests {
         }
     }
 
+    @Test("commands that follow a join at once wait for the new host's first status")
+    func slowGuest() async throws {
+        try await LocalNetwork.with("a", "b") { hosts in
+            let (a, b) = (hosts[0], hosts[1])
+            try await importImage(on: a)
+            try a.mesh.write(
+                "name: p\nservices: {db: {\(Self.idle), volumes: [data:/data], x-mesh: {hosts: [b]}}}\nvolumes: {data: {}}\n",
+                to: "compose.yaml")
+            // A runner that comes late stands for a busy host.
+            let runner = b.mesh.bin + "/mesh-runner"
+            try await b.succeed(["mv", runner, runner + ".late"])
+            try await DataTests().join([b], to: a)
+            let commands = try [["apply"], ["hosts", "label", "b", "disk=ssd"]].map {
+                try a.start(["mesh"] + $0, as: $0[0])
+            }
+            try await eventually("both to wait: \(commands.map(\.error))") {
+                commands.allSatisfy { $0.error.contains("waiting for the first status of b") }
+            }
+            try await b.succeed(["mv", runner + ".late", runner])
+            try await b.type("apply", try b.sleeper("web"))
+            for (command, line) in zip(commands, ["p/db: runs on b", "b: disk=ssd"]) {
+                let outcome = try await command.outcome()
+                #expect(outcome.isSuccess && outcome.line == line, "\(outcome)")
+            }
+        }
+    }
+
     @Test("work that a guest has applied before it joins as a manager outlives the guest")
     func applyBeforeJoining() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
