@@ -120,9 +120,8 @@ struct SharedPlaceTests {
             #expect(try await type(a, "volume", "backup", "p/one").isSuccess)
 
             try await DataTests().join([b], to: a)
-            try await eventually("the move", within: Self.slow) {
-                try await type(a, "volume", "move", "p/one", "b").isSuccess
-            }
+            let moved = try await type(a, "volume", "move", "p/one", "b")
+            try #require(moved.isSuccess, "\(moved)")
             try await awaitStates(["bad"], on: a)
             #expect(try await findings(on: a).first?["fix"].text?.contains("is gone on b") == true)
             #expect(!FileManager.default.fileExists(atPath: b.outside("/mnt/disk")))
@@ -160,6 +159,49 @@ struct SharedPlaceTests {
             #expect(mended.isSuccess, "\(mended)")
             #expect(keyFiles(place + "/keys") == 2 && keyFiles(place + "/keys-aside") == 2)
             for key in ["pw", "mine"] { try await expectReadable(["one"], at: place, key: key, a) }
+        }
+    }
+
+    @Test(
+        "a backup under a master key that has lost is set aside whole, and a damaged file isn't taken for a part of it",
+        arguments: ["pw", "another"])
+    func foreignBackup(password: String) async throws {
+        try await LocalNetwork.with("a") { hosts in
+            let a = hosts[0]
+            try await importImage(on: a)
+            let place = a.outside("/srv/backups")
+            // The lock stays, since restic is killed.
+            let damage = """
+                echo kept >file; $R init; $R backup --tag own file
+                export RESTIC_REPOSITORY=lost RESTIC_PASSWORD=\(password)
+                $R init; $R backup file
+                mkfifo never; restic --no-cache -q backup --stdin <>never &
+                until ls lost/locks | grep -qx '[0-9a-f]*'; do sleep 0.1; done; kill -KILL $!
+                cp -r \(place)/index sound; for index in \(place)/index/*; do echo >>$index; done
+                cp -r lost/keys lost/data lost/index lost/snapshots lost/locks \(place)
+                """
+            let damaged = try await restic(damage, at: place, key: "pw", a)
+            try #require(damaged.isSuccess, "\(damaged)")
+            try await apply(["one": "backup: {to: /srv/backups, password: pw}"], on: a)
+            try await awaitStates(["bad"], on: a)
+            #expect(try await findings(on: a).first?["fix"].text?.contains("is damaged") == true)
+            #expect(
+                try !FileManager.default.contentsOfDirectory(atPath: place).contains {
+                    $0.hasSuffix("-aside")
+                })
+
+            try await a.succeed(["cp", "-rT", "sound", place + "/index"])
+            let mended = try await type(a, "volume", "backup", "p/one")
+            #expect(mended.isSuccess, "\(mended)")
+            try await expectReadable(["one"], at: place, key: "pw", a)
+            let comparison = """
+                $R check --read-data >&2; $R dump --tag own latest /file
+                mkdir packs; cp lost/data/*/* packs; diff -r packs \(place)/data-aside
+                for kind in index snapshots locks; do diff -r lost/$kind \(place)/$kind-aside; done
+                """
+            let compared = try await restic(comparison, at: place, key: "pw", a)
+            #expect(compared.isSuccess && compared.line == "kept", "\(compared)")
+            await a.stopHard()
         }
     }
 

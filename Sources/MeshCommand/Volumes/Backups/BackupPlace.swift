@@ -31,6 +31,9 @@ struct BackupPlace {
     /// A missing repository is lost then, and not new.
     var hadRepository: Bool { !records.isEmpty }
 
+    /// Whether the repository's id is on record, which it is only after any repair.
+    var wasOpened: Bool { records.contains(where: \.backups.hasRepositoryID) }
+
     /// How long this host lets other homes make the repository.
     var turnSeconds: Int {
         Set(users.map(\.home).prefix { $0 != group.home }).count * BackupPlace.secondsPerTurn
@@ -51,11 +54,8 @@ struct BackupPlace {
     }
 
     func refuse(other id: String) throws(Complaint) {
-        let known = records.filter { $0.volumes.contains(where: group.volumes.contains) }.map(
-            \.backups.repository)
-        guard
-            known.contains(where: { $0 != id && !["", VolumeRecord.Backups.unknownRepository].contains($0) })
-        else { return }
+        let known = records.filter { $0.volumes.contains(where: group.volumes.contains) }.map(\.backups)
+        guard known.contains(where: { $0.hasRepositoryID && $0.repository != id }) else { return }
         throw Complaint("its place has another repository than the one with its backups", fix: wayOut)
     }
 
@@ -91,6 +91,8 @@ extension VolumeRecord.Backups {
     static let unknownRepository = "unknown"
 
     var hasRepository: Bool { time != 0 || !repository.isEmpty }
+
+    var hasRepositoryID: Bool { !["", Self.unknownRepository].contains(repository) }
 
     /// What a volume's next home has to know: it must find this repository, and not make another.
     var forNextHome: VolumeRecord.Backups {

@@ -1,4 +1,4 @@
-// The config and the key files of a repository that is a directory here, or that another host of the domain keeps.
+// The files of a repository that is a directory here, or that another host of the domain keeps.
 
 import Glibc
 import Primitives
@@ -16,20 +16,40 @@ protocol RepositoryFiles {
 struct RepositoryDirectory: RepositoryFiles {
     let path: String
 
-    func read(_ name: String) throws -> [UInt8]? {
+    func read(_ name: String) throws -> [UInt8]? { try read(name, atMost: 1 << 16) }
+
+    func read(_ name: String, atMost maximum: Int) throws -> [UInt8]? {
         guard FileStatus("\(path)/\(name)") != nil else { return nil }
-        return try FileContent.read("\(path)/\(name)", atMost: 1 << 16)
+        return try FileContent.read("\(path)/\(name)", atMost: maximum)
     }
 
-    func keyNames() -> [String] { entries(of: path + "/keys").filter { ImageName.isDigest("sha256:" + $0) } }
+    func keyNames() -> [String] { names(in: "keys") }
 
-    func setAside(key name: String) throws {
-        let aside = path + "/keys-aside"
+    /// restic names its finished files by their hashes.
+    func names(in subdirectory: String) -> [String] {
+        entries(of: "\(path)/\(subdirectory)").filter { ImageName.isDigest("sha256:" + $0) }
+    }
+
+    func setAside(key name: String) throws { try setAside("keys/" + name) }
+
+    /// Moves `KIND/…/NAME` to `KIND-aside/NAME`, where restic doesn't look.
+    func setAside(_ name: String) throws {
+        let parts = name.split(separator: "/")
+        let aside = "\(path)/\(parts[0])-aside"
         mkdir(aside, 0o700)
         // Another host may have just done it.
-        guard Durable.rename("\(path)/keys/\(name)", to: "\(aside)/\(name)") || errno == ENOENT else {
+        guard Durable.rename("\(path)/\(name)", to: "\(aside)/\(parts[parts.count - 1])") || errno == ENOENT
+        else {
             throw DiskRoom.failure(aside)
         }
+    }
+
+    /// Hosts that mount this directory take turns by a lock in it.
+    func locked<Value>(_ body: () throws -> Value) throws -> Value {
+        let lock = try CopiedFile(path + "/.lock", O_RDWR | O_CREAT)
+        flock(lock.descriptor, LOCK_EX)
+        defer { withExtendedLifetime(lock) { _ = unlink(path + "/.lock") } }
+        return try body()
     }
 }
 

@@ -4,7 +4,8 @@
 //
 //   `restic init` takes no lock. Two at once leave two key files with different master keys, and one config. restic stops at
 //   the first key file that its password opens, so the order of a directory then decides whether anything can be read.
-//   Releases up to 0.2.0 made such repositories. The key file that doesn't fit is moved to `keys-aside`.
+//   Releases up to 0.2.0 made such repositories. The key file that doesn't fit is moved to `keys-aside`, after the files
+//   that were written with it (`ForeignFiles`).
 
 import Glibc
 import SidecarProtocol
@@ -67,10 +68,9 @@ extension Restic {
             return
         }
         _ = try ToolRun.run(["mkdir", "-p", "-m", "700", "--", folder])
-        let lock = try CopiedFile(folder + "/.lock", O_RDWR | O_CREAT)
-        flock(lock.descriptor, LOCK_EX)
-        defer { withExtendedLifetime(lock) { _ = unlink(folder + "/.lock") } }
-        if FileStatus(folder + "/config") == nil { try command.run(["init"]) }
+        try RepositoryDirectory(path: folder).locked {
+            if FileStatus(folder + "/config") == nil { try command.run(["init"]) }
+        }
     }
 
     private func identity(by command: ResticCommand) throws -> String {
@@ -83,11 +83,11 @@ extension Restic {
     /// - Returns: the repository's id.
     private func enter(_ place: BackupPlace, _ scratch: SnapshotStore) throws -> String {
         func repairedIdentity() throws -> String {
-            command.keyHint = try repairKeyFiles(for: command, scratch)
+            command.keyHint = try repair(at: place, scratch)
             return try identity(by: command)
         }
         do { return try repairedIdentity() } catch {
-            guard try place.otherKeys().contains(where: { try addOwnKey(by: $0, scratch) }) else {
+            guard try place.otherKeys().contains(where: { try addOwnKey(by: $0, at: place, scratch) }) else {
                 throw error
             }
             return try repairedIdentity()
@@ -127,15 +127,19 @@ extension Restic {
     }
 
     /// - Returns: the key file that fits, where there is a choice.
-    private func repairKeyFiles(for user: ResticCommand, _ scratch: SnapshotStore) throws -> String? {
-        guard let files, let (fitting, unfit) = try keyFiles(for: user.key, scratch) else { return nil }
+    private func repair(at place: BackupPlace, _ scratch: SnapshotStore) throws -> String? {
+        guard let files, let (fitting, unfit) = try keyFiles(for: command.key, scratch) else { return nil }
+        command.keyHint = fitting
+        // The second master key may have another password. A host that keeps backups for others never replaces a config.
+        if let folder, !unfit.isEmpty || !place.wasOpened {
+            let count = try ForeignFiles(directory: RepositoryDirectory(path: folder), command: command)
+                .setAside()
+            if count > 0 { HostAgent.log("\(folder): \(count) files of another master key are set aside") }
+        }
         guard !unfit.isEmpty else { return fitting }
         for name in unfit { try files.setAside(key: name) }
         HostAgent.log(
             "\(settings.repository): \(unfit.count) key files didn't fit, and are in keys-aside now")
-        let own = command
-        defer { command = own }
-        (command.key, command.keyHint) = (user.key, fitting)
         try runBesideOthers(["check"])
         return fitting
     }
@@ -143,11 +147,13 @@ extension Restic {
     /// Lets this service's key open a repository that another service of the project has made.
     ///
     /// - Returns: false where the other key doesn't open it either, or has done this before.
-    private func addOwnKey(by other: BackupKey, _ scratch: SnapshotStore) throws -> Bool {
+    private func addOwnKey(by other: BackupKey, at place: BackupPlace, _ scratch: SnapshotStore) throws
+        -> Bool
+    {
         let (own, user) = (command, "mesh-\(command.key.id)")
         defer { command = own }
         command.key = other
-        command.keyHint = try repairKeyFiles(for: command, scratch)
+        command.keyHint = try repair(at: place, scratch)
         guard let list = try? command.run(["key", "list", "--json", "--no-lock"]),
             JSON(parsing: list)?.list.contains(where: { $0["userName"].text == user }) == false
         else { return false }

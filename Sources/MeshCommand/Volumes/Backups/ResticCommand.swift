@@ -43,12 +43,19 @@ struct ResticCommand {
     }
 
     func failure(of run: ToolRun, _ verb: String) -> Complaint {
-        let fatal = run.complaints.split(separator: "\n").first { $0.hasPrefix("Fatal: ") }
-        return relay?.failure
+        relay?.failure
             ?? Complaint(
-                "restic \(verb): \(fatal.map { String($0.dropFirst(7)) } ?? ImageTrouble.lastWords(run.complaints))",
+                "restic \(verb): \(ResticCommand.cause(in: run.complaints))",
                 fix:
                     "check the place; older backups there need their own key, as password: or RESTIC_PASSWORD"
             )
+    }
+
+    /// The line to show. A stack trace may follow it, in which each function has an indented line with its file.
+    static func cause(in complaints: String) -> String {
+        let lines = complaints.split(separator: "\n")
+        if let fatal = lines.first(where: { $0.hasPrefix("Fatal: ") }) { return String(fatal.dropFirst(7)) }
+        let trace = lines.firstIndex { $0.hasPrefix("\t") }.map { max(1, $0 - 1) }
+        return ImageTrouble.lastWords(lines.prefix(trace ?? lines.count).joined(separator: "\n"))
     }
 }

@@ -78,8 +78,10 @@ struct ScheduledBackup {
             let restic = try Restic(
                 settings, key: try BackupKey.needed(for: group, paths), for: volumes[0], paths)
             let id = try restic.open(at: place)
+            // The backup that an earlier release has on record may be among the files that a repair has set aside.
+            let isMissing = try !isWanted && restic.newest(of: volumes[0]) == nil
             try note { $0.repository = id }
-            if isWanted { isMade = try backUp(restic, by: store, isForced: isForced) }
+            if isWanted || isMissing { isMade = try backUp(restic, by: store, isForced: isForced) }
             if isMade {
                 // Older backups stay while the newest one fails its trial.
                 try tryIfDue(restic, in: store)
