@@ -1,7 +1,6 @@
 // Callees that can't be connected to are reached all the same, and the path is named.
 
 import Foundation
-import Glibc
 import Testing
 
 @Suite("Hosts behind routers and firewalls", .timeLimit(.minutes(15)))
@@ -83,8 +82,8 @@ struct ReachTests {
             try await holds.says("open")
             let ping = try await caller.mesh("ping", "web", "--count", "1")
             let relay = ping.output.contains("203.0.113.1:7400") ? net.hosts[0] : other
-            let node = try #require(try await relay.node()?["pid"].number)
-            kill(pid_t(node), SIGKILL)
+            // The whole host, since its sidecars would start the node again.
+            await relay.stopHard()
             #expect(try await holds.outcome().output == "open\nresets: 100\nfrom keepsPorts\n\n")
 
             let left = relay.name == "root" ? other : net.hosts[0]
@@ -95,8 +94,6 @@ struct ReachTests {
             try await eventually("nobody to pass calls on") {
                 try await callee.node()?["relays"].strings.isEmpty == true
             }
-            // Nobody else starts the node again, and clears up after the one that was killed.
-            _ = try await relay.launch("again", [], ["true"]).outcome()
         }
     }
 
