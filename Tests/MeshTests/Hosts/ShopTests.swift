@@ -15,6 +15,12 @@ struct ShopTests {
             for host in hosts where isFromRelease { try await host.installSecondRelease() }
             // One reader of both volumes ties all services together. Two leave two groups, with a backup each.
             var shop = try await Shop(hosts, hasOneReader: (starter == .root) == isFromRelease)
+            if isFromRelease {
+                // Under 0.2.0 a reader that starts first leaves the volume root's, and PostgreSQL never starts.
+                try shop.writeFile(hasReaders: false)
+                try await shop.type(a, "apply")
+            }
+            try shop.writeFile(hasReaders: true)
             try await shop.type(a, "apply")
             try await shop.write(2)
             let token = try await a.invite("--managers", "--hosts", "2")
@@ -60,9 +66,16 @@ private struct Shop {
         let a = hosts[0]
         let image = try await DataTests().shopImage(a.mesh, with: ["redis-server", "redis-cli"])
         try await type(a, "image", "import", image, "shop")
+    }
+
+    func writeFile(hasReaders: Bool) throws {
         let reader = "image: shop, command: [busybox, sleep, infinity], stop_signal: SIGKILL"
         let backup = "x-mesh: {backup: {to: \"host:c\", password: \(Shop.password)}}"
-        try a.mesh.write(
+        let mounts =
+            readers.count == 1
+            ? ["'keys:/keys:ro', 'rows:/rows:ro'"] : ["'keys:/keys:ro'", "'rows:/rows:ro'"]
+        let lines = hasReaders ? zip(readers, mounts).map { "  \($0): {\(reader), volumes: [\($1)]}" } : []
+        try hosts[0].mesh.write(
             """
             name: shop
             services:
@@ -81,8 +94,7 @@ private struct Shop {
                 restart: always
                 volumes: [keys:/data]
                 \(backup)
-              report: {\(reader), volumes: ["keys:/keys:ro"\(hasOneReader ? ", \"rows:/rows:ro\"" : "")]}
-              \(hasOneReader ? "" : "audit: {\(reader), volumes: [\"rows:/rows:ro\"]}")
+            \(lines.joined(separator: "\n"))
             volumes: {rows: {}, keys: {}}
 
             """, to: "compose.yaml")
