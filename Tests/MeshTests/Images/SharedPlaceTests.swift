@@ -205,6 +205,26 @@ struct SharedPlaceTests {
         }
     }
 
+    @Test("a backup that 0.2.0 has on record and that the repository lacks is made again after the upgrade")
+    func missingBackupOfRelease() async throws {
+        try await LocalNetwork.with("a") { hosts in
+            let (a, place) = (hosts[0], hosts[0].outside("/srv/backups"))
+            try await a.installSecondRelease()
+            try await importImage(on: a)
+            try await apply(["one": "backup: {to: /srv/backups, password: pw}"], on: a)
+            try await awaitStates(["ok"], on: a)
+            // This command waits for the scheduled backup's end.
+            try await a.type("volume", "backup", "p/one")
+            try await a.succeed(["sh", "-c", "rm $0/snapshots/*", place])
+            try await a.upgrade()
+            try await eventually("a new backup", within: Self.slow) {
+                try await restic("$R dump --tag p/one latest /one/name", at: place, key: "pw", a).line
+                    == "one"
+            }
+            await a.stopHard()
+        }
+    }
+
     @Test("after an upgrade both keys that 0.2.0 has printed for one place open both backups")
     func twoKeysOfRelease() async throws {
         try await LocalNetwork.with("a") { hosts in
