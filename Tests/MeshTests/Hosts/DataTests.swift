@@ -125,11 +125,14 @@ struct DataTests {
             try await eventually("a page", within: Self.slow) { try await get("", c) == "hello 0" }
             for number in 1...3 { #expect(try await get("add", c) == "hello \(number)") }
             // The first copy comes by itself; the next one would take a minute.
-            let holder = try await awaited("a copy", within: Self.slow) {
-                try await holders(of: "shop/data", c).first
+            try await eventually("a copy", within: Self.slow) {
+                try await !holders(of: "shop/data", c).isEmpty
             }
             #expect(try await get("add", c) == "hello 4")
-            #expect(try await succeed(c, "volume", "copy", "shop/data").contains("copied to \(holder)"))
+            // Each guest may have got a first copy as it joined, and only one of them is renewed.
+            let copied = try await succeed(c, "volume", "copy", "shop/data")
+            let holder = try #require(
+                ["b", "c"].first { copied.contains("copied to \($0), with") }, "\(copied)")
             try await eventually("the image beside the copy", within: Self.slow) {
                 try await succeed(holder == "b" ? b : c, "image", "list").contains("shop")
             }
