@@ -84,7 +84,10 @@ struct SealedOrderTests {
             try await a.does([
                 "apply", try file("own", "guest-hush", on: a, "namespace: guest", "hosts: [g]"),
             ])
-            let bad = try a.config("bad", "command: [sh, -c, 'echo \(secrets[3]); exit 1']", "hosts: [b]")
+            // Without a check it would count as running where its end takes over 200 ms.
+            let bad = try a.config(
+                "bad", "command: [sh, -c, 'echo \(secrets[3]); exit 1']", "hosts: [b]",
+                "ready: tcp://localhost:1")
             let failure = try await a.mesh("apply", bad)
             #expect((failure.output + failure.error).contains(secrets[3]), "\(failure)")
             #expect(
