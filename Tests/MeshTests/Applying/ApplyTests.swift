@@ -234,10 +234,6 @@ struct ApplyTests {
             try Skip.now("nginx isn't installed (Scripts/dependencies test)")
         }
         try await Mesh.with(setting) { mesh in
-            // It runs inside, as nginx's holder: other tests change the links that a shared file has.
-            let own = mesh.bin + "/mesh-runner"
-            #expect(try await mesh.host("cp", own, own + ".own").isSuccess)
-            #expect(try await mesh.host("mv", "-f", own + ".own", own).isSuccess)
             let applied = try await mesh.host("mesh", "apply", unit)
             #expect(applied.isSuccess && applied.error.contains("ExecStop has no effect"), "\(applied)")
             let page = ["curl", "-sSi", "--retry", "5", "--retry-connrefused", "http://nginx.mesh/"]

@@ -6,12 +6,6 @@ import Testing
 
 @Suite(.timeLimit(.minutes(15)))
 struct ForwardTests {
-    /// Gives the mesh a `mesh` that no other test links to: a launch refuses a program whose file is changing.
-    private func ownCommand(_ mesh: Mesh) async throws {
-        let script = "cp \(mesh.bin)/mesh copy && mv -f copy \(mesh.bin)/mesh"
-        #expect(try await mesh.host("sh", "-c", script).isSuccess)
-    }
-
     /// Starts it, and waits until the port is open.
     private func forward(_ mesh: Mesh, _ words: String...) async throws -> (command: Running, port: UInt16) {
         let command = try mesh.start(["mesh", "forward", "--json"] + words, as: "forward")
@@ -26,7 +20,6 @@ struct ForwardTests {
         arguments: Setting.pairs)
     func page(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            try await ownCommand(mesh)
             let web = try await mesh.nginx("web", port: 8080, accepts: [mesh.person.name])
             let port = try FreePort.next()
             let (command, opened) = try await forward(mesh, "\(port):web:8080")
@@ -55,7 +48,6 @@ struct ForwardTests {
     @Test("bulk data, half-closed connections and many at once pass whole", arguments: Setting.otherPairs)
     func whole(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            try await ownCommand(mesh)
             // Both settings run at once.
             let (bulk, many) =
                 setting.datapath == .veth ? ("127.0.0.3", "127.0.0.4") : ("127.0.0.5", "127.0.0.6")
@@ -84,7 +76,6 @@ struct ForwardTests {
     @Test("what can't be had is refused with its reason, at the start and later", arguments: Setting.one)
     func refused(_ setting: Setting) async throws {
         try await Mesh.with(setting) { mesh in
-            try await ownCommand(mesh)
             func config(_ accepts: String) throws -> String {
                 try mesh.write(
                     "mesh: 1\nworkload: web\nserves: [8080, 8081]\naccepts: [\(accepts)]\n"

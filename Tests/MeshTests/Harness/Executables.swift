@@ -1,5 +1,6 @@
 import Foundation
 import Glibc
+import Synchronization
 
 /// Where the built executables of the mesh lie, for everybody to read.
 enum Executables {
@@ -27,30 +28,45 @@ enum Executables {
     }
 
     private static func stage(from built: String) throws -> String {
-        var template = Array("/tmp/mesh-test.XXXXXX".utf8CString)
-        guard let made = mkdtemp(&template) else { throw HarnessError("mkdtemp: errno \(errno)") }
-        let folder = String(cString: made)
-        chmod(folder, 0o755)
+        let folder = try Scratch.directory("bin")
         for name in names {
             try FileManager.default.copyItem(atPath: "\(built)/\(name)", toPath: "\(folder)/\(name)")
         }
-        staged.path = folder
-        atexit { if let path = Executables.staged.path { try? FileManager.default.removeItem(atPath: path) } }
         return folder
     }
 
-    /// Written once, before any test; read once, after all.
-    private final class Staged: @unchecked Sendable { var path: String? }
-    private static let staged = Staged()
+    /// Executables that run as workloads. A link changes a file's ctime, and a launch refuses a file that changes meanwhile.
+    private static let launched = ["mesh", "mesh-runner"]
+    /// Copies of those, by their names. A copy is free again once its mesh has removed the link.
+    private static let copies = Mutex<[String: [String]]>([:])
 
     /// Gives a mesh executables of its own, by which its processes are known: hard links, which cost
     /// nothing, or copies where the folders lie on different disks.
     static func link(into own: String) throws {
         let folder = try folder.get()
-        for name in try FileManager.default.contentsOfDirectory(atPath: folder) {
-            guard names.contains(name) || name.contains(".so") else { continue }
-            if Glibc.link("\(folder)/\(name)", "\(own)/\(name)") == 0 { continue }
-            try FileManager.default.copyItem(atPath: "\(folder)/\(name)", toPath: "\(own)/\(name)")
+        try copies.withLock { copies in
+            for name in try FileManager.default.contentsOfDirectory(atPath: folder) {
+                guard names.contains(name) || name.contains(".so") else { continue }
+                var source = "\(folder)/\(name)"
+                if launched.contains(name) {
+                    source = try freeCopy(of: source, among: &copies[name, default: []])
+                }
+                if Glibc.link(source, "\(own)/\(name)") == 0 { continue }
+                try FileManager.default.copyItem(atPath: source, toPath: "\(own)/\(name)")
+            }
         }
+    }
+
+    private static func freeCopy(of source: String, among copies: inout [String]) throws -> String {
+        var status = stat()
+        if let free = copies.first(where: { stat($0, &status) == 0 && status.st_nlink == 1 }) { return free }
+        let copy =
+            "\(try Scratch.directory("copies"))/\(URL(filePath: source).lastPathComponent)-\(copies.count)"
+        // Another process writes it, since a file that this one's children inherit for writing can't be executed.
+        let process = try Scratch.start(#"install "$@""#, [source, copy])
+        while process.ended == nil { usleep(2_000) }
+        guard process.ended == .exited(0) else { throw HarnessError("\(source) can't be copied to \(copy)") }
+        copies.append(copy)
+        return copy
     }
 }

@@ -86,16 +86,7 @@ extension Host {
 
 /// Directories that every host mounts, as from a file server. Programs report to a test through them.
 enum NetworkShare {
-    /// It is removed when this process ends.
-    fileprivate static let root = makeRoot()
-
-    private static func makeRoot() -> Result<String, HarnessError> {
-        var template = Array("/tmp/mesh-share.XXXXXX".utf8CString)
-        guard let made = mkdtemp(&template) else { return .failure(HarnessError("mkdtemp: errno \(errno)")) }
-        chmod(made, 0o755)
-        atexit { try? FileManager.default.removeItem(atPath: try NetworkShare.root.get()) }
-        return .success(String(cString: made))
-    }
+    fileprivate static let root = Result { try Scratch.directory("share") }
 
     /// A new directory that anybody may write.
     static func directory() throws -> String {

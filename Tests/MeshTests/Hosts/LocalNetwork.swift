@@ -53,9 +53,6 @@ struct LocalNetwork {
     private mutating func add(_ name: String, _ root: Person, for person: Person) async throws {
         let host = try await Host(name, root).operated(by: person)
         hosts.append(host)
-        // Hosts run `mesh` in workloads, and such a launch fails if another test links the file just then.
-        let command = host.mesh.bin + "/mesh"
-        try await host.succeed(["sh", "-c", "cp \"$0\" \"$0.own\" && mv \"$0.own\" \"$0\"", command])
         let port = "p\(hosts.count)"
         try await host.ip(
             "link", "add", "eth0", "netns", host.network, "type", "veth", "peer", "name", port, "netns",
