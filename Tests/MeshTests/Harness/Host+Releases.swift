@@ -3,6 +3,22 @@
 import Foundation
 import Testing
 
+extension Mesh {
+    /// Unpacks an archive of a release for this mesh's person. It is decompressed once in a run, since that takes seconds.
+    func unpack(_ archive: String, into directory: String) async throws {
+        let name = URL(filePath: archive).pathComponents.suffix(2).joined(separator: "-")
+        let script = """
+            exec 3>"$2.lock"; flock 3
+            [ -e "$2" ] || { xz -dc "$1" >"$2.new"; mv "$2.new" "$2"; }
+            mkdir -p "$3"; tar -xf "$2" -C "$3"; chown -R "$4" "$3"
+            """
+        let plain = "\(try Scratch.directory("releases"))/\(name.dropLast(".xz".count))"
+        let process = try Scratch.start(script, [archive, plain, directory, "\(person.uid):\(person.gid)"])
+        let ending = try await awaited("\(archive) to be unpacked", within: .seconds(120)) { process.ended }
+        try #require(ending == .exited(0), "\(archive) can't be unpacked into \(directory)")
+    }
+}
+
 extension Host {
     /// Installs release 0.2.0 in the place of this build; the test is skipped where that isn't beside the checkout.
     func installSecondRelease() async throws {
@@ -11,7 +27,7 @@ extension Host {
             try Skip.now("release 0.2.0 isn't in ../shared/released/c648c7a7")
         }
         let folder = mesh.makeFolder("released")
-        try await succeed(["tar", "-xf", archive, "-C", folder, "--no-same-owner"])
+        try await mesh.unpack(archive, into: folder)
         try await install(folder)
     }
 

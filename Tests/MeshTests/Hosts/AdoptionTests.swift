@@ -32,9 +32,7 @@ struct AdoptionTests {
     func adopts(count: Int) async throws {
         try await LocalNetwork.with(Array(["a", "b"].prefix(count))) { hosts in
             let (a, old) = (hosts[0], hosts[0].mesh.folder + "/released")
-            try await a.succeed([
-                "sh", "-c", "mkdir \"$1\" && tar -xf \"$2\" -C \"$1\"", "sh", old, Self.archive,
-            ])
+            try await a.mesh.unpack(Self.archive, into: old)
             let layout = try await ImageMaker(mesh: a.mesh).make("small", ["sleep"])
             for host in hosts {
                 try await host.type("image", "import", host.receive(layout), "small", in: host.receive(old))

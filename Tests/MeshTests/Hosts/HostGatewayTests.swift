@@ -139,9 +139,7 @@ struct HostGatewayTests {
     func released() async throws {
         try await LocalNetwork.with("a", "b") { hosts in
             let (a, b, old) = (hosts[0], hosts[1], hosts[0].mesh.folder + "/released")
-            try await a.succeed([
-                "sh", "-c", "mkdir \"$1\" && tar -xf \"$2\" -C \"$1\"", "sh", old, Self.archive,
-            ])
+            try await a.mesh.unpack(Self.archive, into: old)
             let code = try await a.type("invite", "--may-run", "*/*", in: old).split(separator: "\n").last
             try await b.type("join", "--host", "b", String(code ?? ""), in: b.receive(old))
             let first = try echo("first", on: a, "publish: [\"80:7000\"]")

@@ -13,8 +13,7 @@ struct LastReleaseTests {
     /// - Returns: the folder.
     private func unpack(_ archive: String, in mesh: Mesh) async throws -> String {
         let folder = mesh.makeFolder("released")
-        let outcome = try await mesh.host("tar", "-xf", "\(Self.release)/\(archive)", "-C", folder)
-        try #require(outcome.isSuccess, "\(outcome)")
+        try await mesh.unpack("\(Self.release)/\(archive)", into: folder)
         return folder
     }
 

@@ -253,7 +253,7 @@ struct ManagerTests {
     /// - Returns: the name of the first host.
     private func foundByRelease(_ hosts: [Host]) async throws -> String {
         let folder = hosts[0].mesh.makeFolder("released")
-        try await hosts[0].succeed(["tar", "-xf", Self.release, "-C", folder])
+        try await hosts[0].mesh.unpack(Self.release, into: folder)
         for host in hosts { try await host.receive(folder) }
         func old(_ host: Host, _ words: String...) async throws -> String {
             let outcome = try await host.start([folder + "/mesh"] + words, as: words[0]).outcome()
@@ -353,7 +353,7 @@ struct ManagerTests {
             var folders: [String: String] = [:]
             for (host, archive) in [(c, Self.release), (d, ReleasedTests.release + "/bin.tar.xz")] {
                 let folder = host.mesh.makeFolder("released")
-                try await host.succeed(["tar", "-xf", archive, "-C", folder])
+                try await host.mesh.unpack(archive, into: folder)
                 folders[host.name] = folder
             }
             func old(_ host: Host, _ words: String...) async throws -> String {

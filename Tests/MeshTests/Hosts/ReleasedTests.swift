@@ -17,26 +17,13 @@ struct ReleasedTests {
     }()
     static let isThere = FileManager.default.fileExists(atPath: release + "/bin.tar.xz")
 
-    /// Unpacks an archive of the release into a folder of the mesh, and gives it to the mesh's person.
-    private func unpack(_ archive: String, in mesh: Mesh, at folder: String) throws {
-        let tar = Process()
-        tar.executableURL = URL(filePath: "/bin/sh")
-        tar.arguments = [
-            "-c", "mkdir -p \"$2\" && tar -xf \"$1\" -C \"$2\" && chown -R \"$3\" \"$2\"", "sh",
-            "\(Self.release)/\(archive)", folder, "\(mesh.person.uid):\(mesh.person.gid)",
-        ]
-        try tar.run()
-        tar.waitUntilExit()
-        try #require(tar.terminationStatus == 0, "\(archive) can't be unpacked")
-    }
-
     @Test(
         "a state folder of the release opens whole: data, policy, trust and records",
         .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"))
     func state() async throws {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
             try Skip.unlessInstalled("redis-cli")
-            try unpack("state.tar.xz", in: mesh, at: mesh.folder + "/released")
+            try await mesh.unpack(Self.release + "/state.tar.xz", into: mesh.folder + "/released")
             let moved = try await mesh.host(
                 "sh", "-c", "rm -rf \(mesh.state); mv \(mesh.folder)/released/state \(mesh.state)")
             #expect(moved.isSuccess, "\(moved)")
@@ -60,7 +47,7 @@ struct ReleasedTests {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
             try Skip.unlessInstalled("redis-cli")
             let old = mesh.folder + "/released"
-            try unpack("bin.tar.xz", in: mesh, at: old)
+            try await mesh.unpack(Self.release + "/bin.tar.xz", into: old)
             let script = """
                 redis-cli -h state.mesh set key kept
                 until [ -e replaced ]; do sleep 0.1; done
@@ -94,7 +81,7 @@ struct ReleasedTests {
         try await Mesh.with(setting) { mesh in
             try Skip.unlessInstalled("nginx", "curl")
             let old = mesh.folder + "/released"
-            try unpack("bin.tar.xz", in: mesh, at: old)
+            try await mesh.unpack(Self.release + "/bin.tar.xz", into: old)
             _ = try await mesh.nginx("web", port: 8080, accepts: ["client"])
             let caller = try await mesh.start(
                 [
@@ -127,7 +114,7 @@ struct ReleasedTests {
         try await Internet.with("keepsPorts", "firewall") { net in
             let (callee, caller) = (net.hosts[1], net.hosts[2])
             let old = caller.mesh.folder + "/released"
-            try unpack("bin.tar.xz", in: caller.mesh, at: old)
+            try await caller.mesh.unpack(Self.release + "/bin.tar.xz", into: old)
             try callee.mesh.write("from behind\n", to: "www/index.html")
             let web = try callee.launch(
                 "web", ["--serve", "8080", "--accept", "client"],
@@ -148,7 +135,7 @@ struct ReleasedTests {
         try await Row.with("a", "b") { hosts in
             let (new, other) = (hosts[0], hosts[1])
             let old = other.mesh.folder + "/released"
-            try unpack("bin.tar.xz", in: other.mesh, at: old)
+            try await other.mesh.unpack(Self.release + "/bin.tar.xz", into: old)
             try new.meet("listen: \"10.77.0.1:7400\"\ndiscover: [hosts, lan]\n")
             try other.meet("listen: [\"10.77.0.2:7400\"]\nseeds: [\"10.77.0.1:7400\"]\n")
             let curl = ["curl", "-sS", "-m", "15"]
@@ -183,7 +170,7 @@ struct ReleasedTests {
         try await Row.with("a", "b", "c") { hosts in
             let (a, b, c) = (hosts[0], hosts[1], hosts[2])
             let old = a.mesh.folder + "/released"
-            try unpack("bin.tar.xz", in: a.mesh, at: old)
+            try await a.mesh.unpack(Self.release + "/bin.tar.xz", into: old)
             for host in hosts { try await host.receive(old) }
             func launch(_ host: Host, _ name: String, _ options: [String], _ command: [String]) throws
                 -> Running

@@ -133,9 +133,7 @@ struct SealedOrderTests {
             let (a, b, g, o) = (hosts[0], hosts[1], hosts[2], hosts[3])
             func joinAsReleased(_ host: Host, _ names: String) async throws {
                 let old = host.mesh.folder + "/old-bin"
-                try await a.succeed([
-                    "sh", "-c", "mkdir \"$1\" && tar -xf \"$2\" -C \"$1\"", "sh", old, Self.archive,
-                ])
+                try await a.mesh.unpack(Self.archive, into: old)
                 try await host.type(
                     "join", "--host", host.name, try await a.invite("--may-run", names), in: old)
             }
