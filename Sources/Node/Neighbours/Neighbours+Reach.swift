@@ -86,7 +86,8 @@ extension Neighbours {
     /// A sidecar answers under a new key.
     func answers(_ process: Int32, _ topic: TopicID, _ key: X25519PublicKey, of instance: InstanceID) {
         guard let callee = calls.answers(process, topic, key, of: instance) else { return }
-        for neighbour in reach.willing {
+        // A neighbour may agree to relay later, and gets the whole list only when it connects.
+        for neighbour in established {
             if let link = links[neighbour] { tellRelay(link, [callee], isAll: false) }
         }
     }

@@ -106,6 +106,30 @@ struct DetourTests {
         }
     }
 
+    @Test("a host relays calls to a program that has started before the host agreed to relay")
+    func lateRelay() async throws {
+        try await Row.with("a", "b", "c") { hosts in
+            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            try await b.succeed([
+                "ip", "netns", "exec", b.network, "sysctl", "-q", "-w", "net.ipv4.ip_forward=0",
+            ])
+            let listen = "listen: \"0.0.0.0:7400\"\n"
+            try a.meet(listen + "seeds: [\"10.77.0.2:7400\"]\n")
+            try b.meet(listen + "relay: off\n")
+            try c.meet(listen + "seeds: [\"10.77.1.1:7400\"]\n")
+            for host in [b, c] { try await host.launch("idle-\(host.name)", [], ["sleep", "600"]).isReady() }
+            try await eventually("c to meet b") { try await c.node()?["neighbours"].number ?? 0 > 0 }
+            try await web(c)
+            try b.meet(listen)
+            try await b.succeed(["mesh", "node", "reload"])
+            let curl = [
+                "curl", "-sS", "-m", "6", "--retry", "4", "--retry-all-errors", "http://web.mesh:8080/",
+            ]
+            let page = try await a.launch("client", ["--call", "web:8080"], curl).outcome()
+            #expect(page.line == "from c", "\(page)")
+        }
+    }
+
     @Test("hosts without an address family in common see each other's work, and nothing runs twice")
     func families() async throws {
         try await LocalNetwork.with("six", "both", "four") { hosts in
