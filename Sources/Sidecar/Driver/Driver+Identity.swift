@@ -75,6 +75,7 @@ extension Driver {
         records.renew(credential)
         if core.configuration.records == .required { records.begin() }
         feed(.credential(credential))
+        for query in exchange(&earlyQueries, with: []) { feed(query) }
         becomeReady()
     }
 

@@ -48,7 +48,10 @@ final class Driver {
 
     /// The thread's stock of sockets; set before anything can ask for it.
     var sockets: NamespaceThread!
-    lazy var names = NameService(loop: loop) { [unowned self] in feed(.nameQuery($0, $1)) }
+    lazy var names = NameService(loop: loop) { [unowned self] query, question in
+        guard credentials != nil else { return earlyQueries.append(.nameQuery(query, question)) }
+        feed(.nameQuery(query, question))
+    }
     /// The workload's sockets on this event loop; set as `sockets` is.
     var socketEvents: SocketEvents!
     lazy var meshListeners = MeshListeners(sockets: sockets, loop: loop) { [unowned self] in
@@ -158,6 +161,8 @@ final class Driver {
     var opening: (flow: FlowHandle, link: LinkID, stream: StreamID, lendsSocket: Bool)?
     /// Listeners that were asked for before the namespaces were there.
     var earlyListeners: [(IPAddress, ServicePort)] = []
+    /// A running program's name queries wait for the first certificate, without which the core knows no callee.
+    var earlyQueries: [SidecarCore.Input] = []
 
     // MARK: Life
 

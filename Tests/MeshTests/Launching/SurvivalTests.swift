@@ -81,6 +81,30 @@ struct SurvivalTests {
         }
     }
 
+    @Test("a new sidecar that waits for its certificate doesn't deny a callee's name", arguments: Setting.one)
+    func namesWait(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            _ = try await mesh.nginx("web", port: 8080, accepts: ["client"])
+            let script =
+                "while :; do dig +time=2 +tries=1 web.mesh >answer || echo silence; grep -o 'status: [A-Z]*' answer; sleep 0.1; done"
+            let client = try mesh.launch("client", calls: ["web"], command: ["sh", "-c", script])
+            try await client.says("NOERROR")
+            let sidecar = try #require(try await client.status()["sidecar_pid"].number)
+            let node = try #require(mesh.nodeProcess())
+            let issuer = pid_t(try #require(Processes.children(of: node).first))
+            kill(issuer, SIGSTOP)
+            defer { kill(issuer, SIGCONT) }
+            let before = client.output.count
+            kill(pid_t(sidecar), SIGKILL)
+            try await eventually("a query to the new sidecar") {
+                client.output.dropFirst(before).contains(/silence|NXDOMAIN/)
+            }
+            kill(issuer, SIGCONT)
+            try await eventually("an address") { client.output.hasSuffix("NOERROR\n") }
+            #expect(!client.output.contains("NXDOMAIN"), "\(client.output)")
+        }
+    }
+
     @Test(
         "flows go on when mesh-node is killed, and it comes back for the next launch",
         arguments: Setting.pairs)
