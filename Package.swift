@@ -167,40 +167,41 @@ let package = Package(
         .target(
             name: "Simulator",
             dependencies: ["Overlay", "Placement", "Primitives", "ReplicatedState", "SidecarProtocol"],
-            path: "Tests/Simulator",
+            path: "Tests/Simulation/Simulator",
             swiftSettings: simulated),
         .testTarget(
             name: "SimulationTests",
             dependencies: ["Primitives", "ReplicatedState", "SidecarProtocol", "Simulator"],
-            swiftSettings: house),
+            path: "Tests/Simulation/SimulationTests", swiftSettings: house),
         // On its own, so that it is built and tried within moments.
         .testTarget(
             name: "PlacementTests",
             dependencies: ["Placement", "Primitives", "SeededInput", "SidecarProtocol", "Simulator"],
-            swiftSettings: house),
+            path: "Tests/Simulation/PlacementTests", swiftSettings: house),
         .testTarget(
             name: "RendezvousTests", dependencies: ["Primitives", "Rendezvous", "SeededInput"],
-            swiftSettings: house),
-        // A node of the hash table behind a socket, among other programs' nodes: Tests/RendezvousProbe/run.
+            path: "Tests/Unit/RendezvousTests", swiftSettings: house),
+        // A node of the hash table behind a socket, among other programs' nodes: Tests/Conformance/RendezvousProbe/run.
         .executableTarget(
             name: "RendezvousProbe", dependencies: ["Primitives", "Rendezvous"],
-            path: "Tests/RendezvousProbe", exclude: ["run", "strangers.py", "transmission.py"],
+            path: "Tests/Conformance/RendezvousProbe", exclude: ["run", "strangers.py", "transmission.py"],
             swiftSettings: house),
         // Random input that is the same for the same seed.
-        .target(name: "SeededInput", path: "Tests/SeededInput", swiftSettings: house),
+        .target(name: "SeededInput", path: "Tests/Support/SeededInput", swiftSettings: house),
         .testTarget(
-            name: "PrimitivesTests", dependencies: ["Primitives", "SeededInput"], swiftSettings: house),
+            name: "PrimitivesTests", dependencies: ["Primitives", "SeededInput"],
+            path: "Tests/Unit/PrimitivesTests", swiftSettings: house),
         .testTarget(
             name: "SidecarProtocolTests",
             dependencies: ["SidecarProtocol", "Primitives", "SeededInput", "CSodium"],
-            exclude: ["Transcripts"], swiftSettings: house),
+            path: "Tests/Unit/SidecarProtocolTests", exclude: ["Transcripts"], swiftSettings: house),
         .testTarget(
             name: "ReplicatedStateTests", dependencies: ["ReplicatedState", "Primitives", "SeededInput"],
-            swiftSettings: house),
+            path: "Tests/Unit/ReplicatedStateTests", swiftSettings: house),
         .testTarget(
             name: "TransportTests",
             dependencies: ["Primitives", "SidecarProtocol", "SystemIO", "Transport"] + nio,
-            swiftSettings: house),
+            path: "Tests/Process/TransportTests", swiftSettings: house),
         .testTarget(
             name: "SidecarTests",
             dependencies: [
@@ -209,89 +210,92 @@ let package = Package(
                 "Transport", "CLinuxShims",
                 "mesh-sidecar",
                 .product(name: "NIOEmbedded", package: "swift-nio"),
-            ] + nio, swiftSettings: house),
+            ] + nio, path: "Tests/Process/SidecarTests", swiftSettings: house),
         // The state server behind a socket, for what drives it from outside.
         .executableTarget(
-            name: "StateProbe", dependencies: ["Primitives", "ReplicatedState"], path: "Tests/StateProbe",
+            name: "StateProbe", dependencies: ["Primitives", "ReplicatedState"],
+            path: "Tests/Conformance/StateProbe",
             exclude: ["compare.py", "generate.py"], swiftSettings: house),
         // A policy of many rules, measured: Tests/Benchmarks/rules.
         .executableTarget(
             name: "PolicyProbe", dependencies: ["Primitives", "SidecarProtocol", "CLinuxShims"],
-            path: "Tests/PolicyProbe",
+            path: "Tests/Benchmarks/PolicyProbe",
             swiftSettings: house),
         // The simulator's world of replicas, measured: Tests/Benchmarks/simulation.
         .executableTarget(
             name: "ReplicaWorldProbe", dependencies: ["Primitives", "ReplicatedState", "Simulator"],
-            path: "Tests/ReplicaWorldProbe", swiftSettings: house),
+            path: "Tests/Benchmarks/ReplicaWorldProbe", swiftSettings: house),
         // Random histories of placement, and bursts: Tests/Benchmarks/placement.
         .executableTarget(
             name: "PlacementProbe",
             dependencies: ["Placement", "Primitives", "SidecarProtocol", "Simulator"],
-            path: "Tests/PlacementProbe", swiftSettings: house),
+            path: "Tests/Benchmarks/PlacementProbe", swiftSettings: house),
         // How news spreads among up to a million nodes: Tests/Benchmarks/overlay.
         .executableTarget(
-            name: "OverlayProbe", dependencies: ["Primitives", "Simulator"], path: "Tests/OverlayProbe",
+            name: "OverlayProbe", dependencies: ["Primitives", "Simulator"],
+            path: "Tests/Benchmarks/OverlayProbe",
             swiftSettings: house),
         .executableTarget(
             name: "NodeTestClient",
             dependencies: ["Primitives", "SidecarProtocol", "SystemIO", "Transport"] + nio,
-            path: "Tests/NodeTestClient", swiftSettings: house),
+            path: "Tests/Process/NodeTestClient", swiftSettings: house),
         .testTarget(
             name: "NodeTests",
             dependencies: [
                 "Primitives", "SidecarProtocol", "Node", "Transport", "mesh-node", "NodeTestClient",
             ] + nio,
-            swiftSettings: house),
+            path: "Tests/Process/NodeTests", swiftSettings: house),
         .testTarget(
             name: "UserlandStackTests",
             dependencies: [
                 "Sidecar", "Primitives", "SidecarProtocol", "Transport", "CLinuxShims", "UserlandStackProbe",
             ]
                 + nio,
-            exclude: ["liar.py", "world.py"], swiftSettings: house),
+            path: "Tests/Process/UserlandStackTests", exclude: ["liar.py", "world.py"], swiftSettings: house),
         // The stack's process and its sandbox, for the tests above.
         .executableTarget(
             name: "UserlandStackProbe", dependencies: ["Sidecar", "CLinuxShims", "UserlandStackAttack"],
-            path: "Tests/UserlandStackProbe", swiftSettings: house),
-        .target(name: "UserlandStackAttack", path: "Tests/UserlandStackAttack"),
+            path: "Tests/Process/UserlandStackProbe", swiftSettings: house),
+        .target(name: "UserlandStackAttack", path: "Tests/Process/UserlandStackAttack"),
         // Honest handshakes beside a flood, for Tests/Benchmarks/handshake-flood.
         .executableTarget(
             name: "HandshakeProbe",
             dependencies: ["Primitives", "SidecarProtocol", "SystemIO", "Transport"] + nio,
-            path: "Tests/HandshakeProbe", swiftSettings: house),
+            path: "Tests/Benchmarks/HandshakeProbe", swiftSettings: house),
         // What each process may do, tried from inside.
         .testTarget(
             name: "ConfinementTests",
             dependencies: ["Sidecar", "Node", "Transport", "CLinuxShims", "ConfinementProbe"],
-            swiftSettings: house),
+            path: "Tests/Process/ConfinementTests", swiftSettings: house),
         .executableTarget(
             name: "ConfinementProbe",
             dependencies: ["Sidecar", "Node", "Transport", "CLinuxShims", "ConfinementAttack"],
-            path: "Tests/ConfinementProbe", swiftSettings: house),
+            path: "Tests/Process/ConfinementProbe", swiftSettings: house),
         .target(
-            name: "ConfinementAttack", dependencies: ["CLinuxShims"], path: "Tests/ConfinementAttack"),
+            name: "ConfinementAttack", dependencies: ["CLinuxShims"], path: "Tests/Process/ConfinementAttack"),
         // The rules of the house, as tests.
-        .testTarget(name: "TidyTests", swiftSettings: house),
+        .testTarget(name: "TidyTests", path: "Tests/Unit/TidyTests", swiftSettings: house),
         // The executable is built for the tests that run it.
         .testTarget(
             name: "LauncherTests",
             dependencies: ["Launcher", "Primitives", "SidecarProtocol", "mesh-launch"],
-            exclude: ["Fixtures"], swiftSettings: house),
+            path: "Tests/Process/LauncherTests", exclude: ["Fixtures"], swiftSettings: house),
         .testTarget(
             name: "ApplicationsTests",
             dependencies: [
                 "Applications", "Primitives", "SidecarProtocol", "SeededInput",
                 .product(name: "Yams", package: "Yams"),
-            ], swiftSettings: house),
+            ], path: "Tests/Unit/ApplicationsTests", swiftSettings: house),
         .testTarget(
             name: "RunnerTests",
             dependencies: [
                 "Placement", "Runner", "Primitives", "SeededInput", "SidecarProtocol", "SystemIO",
             ],
-            swiftSettings: house),
+            path: "Tests/Unit/RunnerTests", swiftSettings: house),
         // The built executables with real programs.
         .testTarget(
             name: "MeshTests", dependencies: ["Simulator"],
+            path: "Tests/EndToEnd/MeshTests",
             exclude: [
                 "Control/otlp-collector.py", "Control/browse.py", "Datapaths/probe-client.py",
                 "Datapaths/probe-server.py",
@@ -304,6 +308,7 @@ let package = Package(
                 "SidecarProtocol", "SystemIO", "Simulator",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],
+            path: "Tests/Unit/MeshCommandTests",
             exclude: ["Snapshots/help.txt", "Compose/compose-config.py"], swiftSettings: house),
     ]
 )

@@ -1,0 +1,20 @@
+import Foundation
+import Glibc
+
+extension Mesh {
+    private static let tools = URL(filePath: #filePath).deletingLastPathComponent()
+        .appending(path: "../../../../.build/tools").standardized
+
+    /// Copies a file or folder that Scripts/test-tools has installed, since this mesh's person may not be able to read the
+    /// checkout. Skips the test where it is missing.
+    @discardableResult
+    func copyTool(_ name: String, into folder: String) throws -> String {
+        let source = Mesh.tools.appending(path: name)
+        guard access(source.path, F_OK) == 0 else {
+            try Skip.now("\(name) isn't installed (Scripts/test-tools)")
+        }
+        let copy = "\(folder)/\(source.lastPathComponent)"
+        try FileManager.default.copyItem(atPath: source.resolvingSymlinksInPath().path, toPath: copy)
+        return copy
+    }
+}

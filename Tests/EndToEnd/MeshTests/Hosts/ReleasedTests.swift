@@ -1,0 +1,198 @@
+// What was released keeps working: its files are opened whole, and its executables talk to these.
+//
+// The release lies outside of the tree: a folder with its executables (bin.tar.xz), a state folder that they left
+// (state.tar.xz), a program that prints what is in the state (read.sh), and what it has to print (expected.tsv).
+
+import Foundation
+import Glibc
+import Testing
+
+@Suite(.timeLimit(.minutes(15)))
+struct ReleasedTests {
+    /// `MESH_RELEASED`, or `shared/released/0e2c0e2` beside the checkout.
+    static let release: String = {
+        if let folder = ProcessInfo.processInfo.environment["MESH_RELEASED"] { return folder }
+        return URL(filePath: #filePath).deletingLastPathComponent()
+            .appending(path: "../../../../../shared/released/0e2c0e2").standardized.path(
+                percentEncoded: false)
+    }()
+    static let isThere = FileManager.default.fileExists(atPath: release + "/bin.tar.xz")
+
+    @Test(
+        "a state folder of the release opens whole: data, policy, trust and records",
+        .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"))
+    func state() async throws {
+        try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
+            try Skip.unlessInstalled("redis-cli")
+            try await mesh.unpack(Self.release + "/state.tar.xz", into: mesh.folder + "/released")
+            let moved = try await mesh.host(
+                "sh", "-c", "rm -rf \(mesh.state); mv \(mesh.folder)/released/state \(mesh.state)")
+            #expect(moved.isSuccess, "\(moved)")
+            let reader = try mesh.write(
+                String(contentsOfFile: Self.release + "/read.sh", encoding: .utf8), to: "read.sh", mode: 0o755
+            )
+            let found = try await mesh.run("app", options: ["--consistency", "eventual"], command: [reader])
+            let expected = try String(contentsOfFile: Self.release + "/expected.tsv", encoding: .utf8)
+            #expect(found.output == expected, "\(found)")
+            let policy = try await mesh.host("mesh", "policy", "show")
+            #expect(policy.output.hasPrefix("# epoch 1"), "\(policy)")
+            let records = try await mesh.host("mesh", "records", "verify")
+            #expect(records.isSuccess && records.output.contains("default/web"), "\(records)")
+        }
+    }
+
+    @Test(
+        "a launcher of the release can't start a state's process, so this build's sidecar keeps the state itself",
+        .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"))
+    func stateInSidecar() async throws {
+        try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
+            try Skip.unlessInstalled("redis-cli")
+            let old = mesh.folder + "/released"
+            try await mesh.unpack(Self.release + "/bin.tar.xz", into: old)
+            let script = """
+                redis-cli -h state.mesh set key kept
+                until [ -e replaced ]; do sleep 0.1; done
+                redis-cli -h state.mesh eval "return redis.call('get', 'key')" 0
+                """
+            let config = try mesh.write(
+                "mesh: 1\nworkload: app\nconsistency: eventual\nfsync: always\n", to: "app.yaml")
+            let app = try mesh.start(
+                ["\(old)/mesh-launch", "--config", config, "--", "sh", "-c", script], as: "app")
+            try await app.says("OK")
+            let linked = try await mesh.host("ln", "-sf", mesh.bin + "/mesh-sidecar", old)
+            try #require(linked.isSuccess, "\(linked)")
+            kill(pid_t(try #require(try await app.status()["sidecar_pid"].number)), SIGKILL)
+            try await eventually("a state in the next sidecar") {
+                let status = try await app.status()
+                return status["state_pid"].number != nil
+                    && status["state_pid"].number == status["sidecar_pid"].number
+            }
+            #expect(mesh.sidecarLogs.contains("the state runs inside the sidecar"))
+            try mesh.write("", to: "replaced")
+            let outcome = try await app.outcome()
+            #expect(outcome.line == "OK\nkept", "\(outcome)")
+        }
+    }
+
+    @Test(
+        "workloads of the release and of this build call each other, by one node",
+        .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"),
+        arguments: Setting.pairs)
+    func calls(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            try Skip.unlessInstalled("nginx", "curl")
+            let old = mesh.folder + "/released"
+            try await mesh.unpack(Self.release + "/bin.tar.xz", into: old)
+            _ = try await mesh.nginx("web", port: 8080, accepts: ["client"])
+            let caller = try await mesh.start(
+                [
+                    "\(old)/mesh-launch", "--datapath", mesh.datapath.rawValue, "--name", "client", "--call",
+                    "web", "--",
+                ]
+                    + Curl.page("http://web.mesh:8080/"), as: "client"
+            ).outcome()
+            #expect(caller.line == "the page of web", "\(caller)")
+
+            try Nginx.write(mesh, name: "older", port: 8081)
+            let served = Nginx.command(mesh, "older")
+            let older = try mesh.start(
+                [
+                    "\(old)/mesh-launch", "--datapath", mesh.datapath.rawValue, "--name", "older", "--serve",
+                    "8081",
+                    "--accept", "client", "--",
+                ] + served, as: "older")
+            try await older.listens(on: 8081)
+            let answer = try await mesh.run(
+                "client", calls: ["older"], command: Curl.page("http://older.mesh:8081/"))
+            #expect(answer.line == "the page of older", "\(answer)")
+        }
+    }
+
+    @Test(
+        "a sidecar of the release calls one behind a router, through a relay of this build",
+        .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"))
+    func relayed() async throws {
+        try await Internet.with("keepsPorts", "firewall") { net in
+            let (callee, caller) = (net.hosts[1], net.hosts[2])
+            let old = caller.mesh.folder + "/released"
+            try await caller.mesh.unpack(Self.release + "/bin.tar.xz", into: old)
+            try callee.mesh.write("from behind\n", to: "www/index.html")
+            let web = try callee.launch(
+                "web", ["--serve", "8080", "--accept", "client"],
+                ["python3", "-m", "http.server", "8080", "-d", callee.mesh.work + "/www"])
+            try await web.listens(on: 8080)
+            let page = try await caller.start(
+                ["\(old)/mesh-launch", "--name", "client", "--call", "web:8080", "--"]
+                    + ["curl", "-sS", "-m", "25", "http://web.mesh:8080/"], as: "client"
+            ).outcome()
+            #expect(page.line == "from behind", "\(page)")
+        }
+    }
+
+    @Test(
+        "hosts of the release and of this build meet, and call each other",
+        .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"))
+    func hosts() async throws {
+        try await Row.with("a", "b") { hosts in
+            let (new, other) = (hosts[0], hosts[1])
+            let old = other.mesh.folder + "/released"
+            try await other.mesh.unpack(Self.release + "/bin.tar.xz", into: old)
+            try new.meet("listen: \"10.77.0.1:7400\"\ndiscover: [hosts, lan]\n")
+            try other.meet("listen: [\"10.77.0.2:7400\"]\nseeds: [\"10.77.0.1:7400\"]\n")
+            let curl = ["curl", "-sS", "-m", "15"]
+            func serve(_ host: Host, _ name: String, _ launch: String) async throws {
+                try host.mesh.write("from \(host.name)\n", to: "www/index.html")
+                let server = try host.start(
+                    [launch, "--name", name, "--serve", "8080", "--accept", "client", "--"]
+                        + ["python3", "-m", "http.server", "8080", "-d", host.mesh.work + "/www"], as: name)
+                try await server.listens(on: 8080)
+            }
+            try await serve(new, "web", "mesh-launch")
+            try await serve(other, "older", "\(old)/mesh-launch")
+            let caller = try await other.start(
+                ["\(old)/mesh-launch", "--name", "client", "--call", "web", "--"] + curl
+                    + ["http://web.mesh:8080/"], as: "client"
+            ).outcome()
+            #expect(caller.line == "from a", "\(caller)")
+            let answer = try await new.launch(
+                "client", ["--call", "older"], curl + ["http://older.mesh:8080/"]
+            ).outcome()
+            #expect(answer.line == "from b", "\(answer)")
+            let listed = try await new.mesh("hosts")
+            #expect(listed.isSuccess && listed.output.contains("\nb "), "\(listed)")
+        }
+    }
+
+    @Test(
+        "a host of the release doesn't say what it listens to, and hears and passes on all the same",
+        .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"),
+        arguments: ["b", "c"])
+    func row(older: String) async throws {
+        try await Row.with("a", "b", "c") { hosts in
+            let (a, b, c) = (hosts[0], hosts[1], hosts[2])
+            let old = a.mesh.folder + "/released"
+            try await a.mesh.unpack(Self.release + "/bin.tar.xz", into: old)
+            for host in hosts { try await host.receive(old) }
+            func launch(_ host: Host, _ name: String, _ options: [String], _ command: [String]) throws
+                -> Running
+            {
+                let launch = host.name == older ? "\(old)/mesh-launch" : "mesh-launch"
+                return try host.start([launch, "--name", name] + options + ["--"] + command, as: name)
+            }
+            try a.meet("listen: [\"10.77.0.1:7400\"]\n")
+            try b.meet("listen: [\"10.77.1.1:7400\"]\nseeds: [\"10.77.0.1:7400\"]\n")
+            try c.meet("seeds: [\"10.77.1.1:7400\"]\n")
+            try a.mesh.write("from a\n", to: "www/index.html")
+            let web = try launch(
+                a, "web", ["--serve", "8080", "--accept", "client"],
+                ["python3", "-m", "http.server", "8080", "-d", a.mesh.work + "/www"])
+            try await web.listens(on: 8080)
+            _ = try launch(b, "between", [], ["sleep", "600"])
+            let page = try await launch(
+                c, "client", ["--call", "web"],
+                ["curl", "-sS", "-m", "5", "--retry", "5", "--retry-all-errors", "http://web.mesh:8080/"]
+            ).outcome()
+            #expect(page.line == "from a", "\(page)")
+        }
+    }
+}

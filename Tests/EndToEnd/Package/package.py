@@ -1,0 +1,40 @@
+"""The package, made of executables that are there."""
+
+import os
+import re
+import shutil
+import subprocess
+
+from world import Failure, run
+
+PROJECT = os.path.realpath(os.path.dirname(os.path.abspath(__file__)) + "/../../..")
+BIN = os.path.realpath(os.environ.get("MESH_BIN", PROJECT + "/.build/debug"))
+RELEASED = os.environ.get("MESH_RELEASED", PROJECT + "/../shared/released/0e2c0e2") + "/../d400dae/bin.tar.xz"
+
+
+def make_packages(folder):
+    """Of this version; of the next, which differs by its number alone; and of the executables of 0.1.0, if they are there."""
+    said = run([PROJECT + "/Deploy/deb"], env={**os.environ, "MESH_BIN": BIN, "MESH_DEB_COMPRESSION": "none"})
+    found = re.match(r"(.*\.deb): ", said.stdout.splitlines()[-1] if said.stdout else "")
+    if said.returncode != 0 or not found:
+        raise Failure(f"no package was made: {said.stdout}")
+    first, tree = f"{folder}/mesh.deb", f"{folder}/tree"
+    shutil.move(f"{PROJECT}/{found.group(1)}", first)
+    subprocess.run(["dpkg-deb", "-R", first, tree], check=True)
+
+    def pack(name, version):
+        subprocess.run(["sed", "-i", f"s/^Version: \\(.*\\)/Version: {version}/", tree + "/DEBIAN/control"], check=True)
+        subprocess.run(["dpkg-deb", "-Znone", "-b", tree, f"{folder}/{name}"], check=True, stdout=subprocess.DEVNULL)
+
+    pack("mesh-next.deb", r"\1.1")
+    if os.path.exists(RELEASED):
+        subprocess.run(["tar", "-xf", RELEASED, "-C", tree + "/usr/bin"], check=True)
+        pack("mesh-released.deb", "0.1.0+20261224031811")
+    shutil.rmtree(tree)
+
+
+def runtime_into(root):
+    """A build for tests needs its toolchain's runtime, which a release has in itself."""
+    for library in set(re.findall(r"=> (\S*swift\S*) ", run(["ldd", f"{BIN}/mesh", f"{BIN}/mesh-sidecar"]).stdout)):
+        os.makedirs(os.path.dirname(root + library), exist_ok=True)
+        shutil.copy(library, root + library)

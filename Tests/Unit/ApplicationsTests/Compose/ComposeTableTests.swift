@@ -1,0 +1,28 @@
+import Foundation
+import Testing
+
+@testable import Applications
+
+@Suite("The table of compose keys")
+struct ComposeTableTests {
+    @Test("docs/COMPOSE.md says what the table says")
+    func document() throws {
+        let place = URL(filePath: #filePath).appending(path: "../../../../../docs/COMPOSE.md").standardized
+        if ProcessInfo.processInfo.environment["MESH_WRITE_TABLES"] != nil {
+            try ComposePage.text.write(to: place, atomically: true, encoding: .utf8)
+        }
+        #expect(
+            try String(contentsOf: place, encoding: .utf8) == ComposePage.text,
+            "run the tests once with MESH_WRITE_TABLES=1, and read what changed")
+    }
+
+    @Test("each key stands once, and keys without effect are of ten kinds at most")
+    func rows() {
+        let paths = ComposeKey.lines.map(\.path)
+        #expect(paths.count > 200 && Set(paths).count == paths.count)
+        #expect(ComposeKey.Idleness.allCases.count <= 10)
+        for kind in ComposeKey.Idleness.allCases {
+            #expect(ComposeKey.lines.contains { $0.key.fate == .withoutEffect(kind) }, "no key is of \(kind)")
+        }
+    }
+}

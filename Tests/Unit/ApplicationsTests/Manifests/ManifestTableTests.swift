@@ -1,0 +1,65 @@
+import Foundation
+import Testing
+
+@testable import Applications
+
+@Suite("The table of manifests' fields")
+struct ManifestTableTests {
+    @Test("docs/MANIFESTS.md says what the table says")
+    func document() throws {
+        let place = URL(filePath: #filePath).appending(path: "../../../../../docs/MANIFESTS.md").standardized
+        if ProcessInfo.processInfo.environment["MESH_WRITE_TABLES"] != nil {
+            try ManifestPage.text.write(to: place, atomically: true, encoding: .utf8)
+        }
+        #expect(
+            try String(contentsOf: place, encoding: .utf8) == ManifestPage.text,
+            "run the tests once with MESH_WRITE_TABLES=1, and read what changed")
+    }
+
+    @Test(
+        "each field stands once below another, and one that takes a value over isn't said to have no effect")
+    func rows() {
+        for kind in ManifestKind.allCases {
+            let lines = ManifestField.lines(kind.fields)
+            #expect(Set(lines.map(\.path)).count == lines.count, "\(kind)")
+            for line in lines where line.field.read != nil {
+                if case .withoutEffect = line.field.fate { Issue.record("\(kind) \(line.path)") }
+            }
+        }
+    }
+
+    /// `shared/corpus/manifests` beside any folder above this file.
+    private static var corpus: [URL] {
+        var folder = URL(filePath: #filePath).deletingLastPathComponent()
+        while folder.path != "/" {
+            let place = folder.appending(path: "shared/corpus/manifests")
+            if let names = try? FileManager.default.contentsOfDirectory(atPath: place.path) {
+                return names.filter { $0.hasSuffix(".yaml") }.sorted().map { place.appending(path: $0) }
+            }
+            folder = folder.deletingLastPathComponent()
+        }
+        return []
+    }
+
+    @Test("nineteen of twenty published workloads can be applied, or are refused for a reason that holds")
+    func published() throws {
+        let files = ManifestTableTests.corpus
+        guard !files.isEmpty else {
+            return print("SKIPPED: published manifests: shared/corpus/manifests isn't beside the project")
+        }
+        var (count, refused) = (0, [String]())
+        for file in files {
+            let text = try String(contentsOf: file, encoding: .utf8)
+            let documents = try ManifestFixture.documents(text, path: file.lastPathComponent)
+            let plan = ManifestFixture.plan(documents)
+            count += plan.objects.all.count { $0.kind.isWorkload }
+            refused += plan.findings.compactMap { finding in
+                guard case .refused(let what, _) = finding.fate else { return nil }
+                // Disks that a cloud attaches.
+                return what.hasPrefix("only the host can attach")
+                    ? nil : "\(finding.file):\(finding.line) \(what)"
+            }
+        }
+        #expect(count > 0 && refused.count * 20 <= count, "\(refused) of \(count)")
+    }
+}

@@ -1,0 +1,106 @@
+import Testing
+
+/// Who may import whom: mains → shells → SidecarProtocol and ReplicatedState, which don't know each other →
+/// Primitives. CSodium and CCrypto are for Crypto/ alone.
+@Suite("Imports")
+struct ImportTests {
+    static let nio: Set<String> = [
+        "NIOCore", "NIOPosix", "NIOHTTP1", "NIOConcurrencyHelpers", "Logging",
+    ]
+    static let system: Set<String> = ["Glibc", "Synchronization", "CLinuxShims", "Primitives", "SystemIO"]
+    static let protocols = system.union(["SidecarProtocol"])
+    /// The folders of the pure core.
+    static let core = [
+        "Sources/Primitives/", "Sources/Overlay/", "Sources/SidecarProtocol/", "Sources/ReplicatedState/",
+        "Sources/Applications/", "Sources/Placement/", "Sources/Rendezvous/",
+    ]
+
+    /// What each folder may import; a longer prefix stands before the shorter one that contains it.
+    static let rules: [(prefix: String, allowed: Set<String>)] = [
+        ("Sources/Primitives/", []),
+        ("Sources/Overlay/", ["Primitives"]),
+        ("Sources/Rendezvous/", ["Primitives"]),
+        ("Sources/SidecarProtocol/Crypto/", ["Primitives", "CSodium", "CCrypto"]),
+        ("Sources/SidecarProtocol/", ["Overlay", "Primitives"]),
+        ("Sources/ReplicatedState/", ["Primitives"]),
+        ("Sources/SystemIO/", ["Glibc", "CLinuxShims", "Primitives"]),
+        ("Sources/Transport/", nio.union(protocols)),
+        ("Sources/StateFiles/", system.union(["ReplicatedState"])),
+        (
+            "Sources/Sidecar/",
+            nio.union(protocols).union(["ReplicatedState", "StateFiles", "Transport", "CSlirp", "CLua"])
+        ),
+        ("Sources/Node/", nio.union(protocols).union(["Rendezvous", "Transport"])),
+        ("Sources/Launcher/", protocols.union(["CNetlink"])),
+        ("Sources/Applications/", ["Primitives", "SidecarProtocol"]),
+        ("Sources/Placement/", ["Primitives", "SidecarProtocol"]),
+        ("Sources/Runner/", protocols.union(["Placement"])),
+        (
+            "Sources/MeshCommand/",
+            protocols.union([
+                "Applications", "Placement", "ReplicatedState", "StateFiles", "ArgumentParser", "Yams",
+                "Foundation",
+                "FoundationEssentials",
+            ])
+        ),
+        ("Sources/mesh-launch/", ["Launcher"]),
+        ("Sources/mesh-sidecar/", ["Sidecar"]),
+        ("Sources/mesh-node/", ["Node"]),
+        ("Sources/mesh-runner/", ["Runner"]),
+        ("Sources/mesh/", ["MeshCommand"]),
+        (
+            "Tests/Simulation/Simulator/",
+            ["Overlay", "Placement", "Primitives", "ReplicatedState", "SidecarProtocol"]
+        ),
+    ]
+
+    @Test("every folder imports only what the design gives it")
+    func importsFollowTheDesign() {
+        for file in SourceTree.swift {
+            guard let rule = ImportTests.rules.first(where: { file.path.hasPrefix($0.prefix) }) else {
+                #expect(!file.path.hasPrefix("Sources/"), "\(file.path): no rule says what it may import")
+                continue
+            }
+            for (module, line) in file.code.imports {
+                #expect(
+                    rule.allowed.contains(module),
+                    "\(file.path):\(line): \(rule.prefix) must not import \(module)")
+            }
+        }
+    }
+
+    @Test(
+        "the core names no clock, randomness, thread or platform",
+        arguments: [
+            "Foundation", "NIO", "Glibc", "Dispatch", "Task", "Thread", "ContinuousClock", "SuspendingClock",
+            "SystemRandomNumberGenerator", "random", "randomElement", "shuffled", "shuffle", "async", "await",
+            "print", "arc4random", "getrandom", "clock_gettime",
+        ])
+    func coreIsPure(word: String) {
+        for file in SourceTree.sources
+        where ImportTests.core.contains(where: { file.path.hasPrefix($0) }) {
+            let lines = file.code.lines(holding: word)
+            #expect(lines.isEmpty, "\(file.path):\(lines.first ?? 0): `\(word)` in the pure core")
+        }
+    }
+
+    @Test("nothing is public, and nothing is built with unchecked arithmetic")
+    func accessStaysInThePackage() {
+        // Generic code becomes a module's own, and as quick, only where it is public.
+        let generic = ["Sources/Primitives/Boxed.swift", "Sources/Primitives/TimerQueue.swift"]
+        for file in SourceTree.sources where !generic.contains(file.path) {
+            let lines = file.code.lines(holding: "public")
+            #expect(lines.isEmpty, "\(file.path):\(lines.first ?? 0): use `package` instead of `public`")
+        }
+        #expect(SourceTree.text(of: "Package.swift")?.contains("Ounchecked") == false)
+    }
+
+    @Test("a main is at most 15 lines")
+    func mainsAreShort() {
+        let mains = SourceTree.sources.filter { $0.parts.last == "main.swift" }
+        #expect(mains.count == 5)
+        for file in mains {
+            #expect(file.lineCount <= 15, "\(file.path) has \(file.lineCount) lines")
+        }
+    }
+}
