@@ -248,7 +248,8 @@ let package = Package(
         .testTarget(
             name: "UserlandStackTests",
             dependencies: [
-                "Sidecar", "Primitives", "SidecarProtocol", "Transport", "CLinuxShims", "UserlandStackProbe",
+                "Sidecar", "Primitives", "SidecarProtocol", "SystemIO", "Transport", "CLinuxShims",
+                "UserlandStackProbe",
             ]
                 + nio,
             path: "Tests/Process/UserlandStackTests", exclude: ["liar.py", "world.py"], swiftSettings: house),
@@ -265,11 +266,11 @@ let package = Package(
         // What each process may do, tried from inside.
         .testTarget(
             name: "ConfinementTests",
-            dependencies: ["Sidecar", "Node", "Transport", "CLinuxShims", "ConfinementProbe"],
+            dependencies: ["Sidecar", "Node", "SystemIO", "CLinuxShims", "ConfinementProbe"],
             path: "Tests/Process/ConfinementTests", swiftSettings: house),
         .executableTarget(
             name: "ConfinementProbe",
-            dependencies: ["Sidecar", "Node", "Transport", "CLinuxShims", "ConfinementAttack"],
+            dependencies: ["Sidecar", "Node", "SystemIO", "CLinuxShims", "ConfinementAttack"],
             path: "Tests/Process/ConfinementProbe", swiftSettings: house),
         .target(
             name: "ConfinementAttack", dependencies: ["CLinuxShims"], path: "Tests/Process/ConfinementAttack"),

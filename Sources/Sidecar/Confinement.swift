@@ -1,6 +1,7 @@
 // What the sidecar keeps. It gives up the rest before it hears from anybody.
 
 import CLinuxShims
+import SystemIO
 import Transport
 
 extension Confinement {

@@ -5,6 +5,7 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 import Primitives
+import SystemIO
 
 package struct AdminRequest: Sendable {
     package enum Method: Hashable, Sendable { case get, post }

@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import Primitives
+import SystemIO
 
 /// A mutex with its condition.
 ///

@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 import Transport
 
 /// Starts `mesh-node issuer`. The child finds its listening socket as descriptor 3, and writes its log to

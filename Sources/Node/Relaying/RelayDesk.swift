@@ -19,6 +19,7 @@ import Logging
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// On one event loop.

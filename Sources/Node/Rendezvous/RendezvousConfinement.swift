@@ -3,6 +3,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 import Transport
 
 extension Confinement {

@@ -6,6 +6,7 @@ import NIOPosix
 import Primitives
 import Rendezvous
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// On one event loop. It ends when its channel does.

@@ -5,6 +5,7 @@ import Glibc
 import Primitives
 import Rendezvous
 import SidecarProtocol
+import SystemIO
 import Transport
 
 enum RendezvousProgram {

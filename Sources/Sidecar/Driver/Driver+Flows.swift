@@ -6,6 +6,7 @@ import Logging
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// An inbound flow on its way to the workload.

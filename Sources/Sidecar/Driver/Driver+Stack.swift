@@ -7,6 +7,7 @@ import Logging
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 extension Driver: StackClientDelegate {

@@ -8,6 +8,7 @@ import Primitives
 import ReplicatedState
 import SidecarProtocol
 import StateFiles
+import SystemIO
 import Transport
 
 extension Driver {

@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import NIOCore
 import SidecarProtocol
+import SystemIO
 import Transport
 
 final class PeerListener {

@@ -5,6 +5,7 @@ import Glibc
 import Logging
 import NIOCore
 import SidecarProtocol
+import SystemIO
 import Transport
 
 struct GatewaySockets {

@@ -7,6 +7,7 @@ import Glibc
 import NIOCore
 import NIOPosix
 import SidecarProtocol
+import SystemIO
 import Transport
 
 final class OwnPorts {

@@ -4,6 +4,7 @@ import Glibc
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// One attempt to connect to the workload, over one or more routes.

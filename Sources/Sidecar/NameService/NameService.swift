@@ -6,6 +6,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// Reads questions, hands them to the core, and writes the core's answers.

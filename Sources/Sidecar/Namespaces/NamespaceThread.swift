@@ -20,6 +20,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// A kind of blank socket, and where it lives.

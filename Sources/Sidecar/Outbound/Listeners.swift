@@ -3,6 +3,7 @@
 import Glibc
 import NIOCore
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// The TCP listeners, one for each virtual address and port, never a wildcard: a port without one is the

@@ -4,6 +4,7 @@
 import Glibc
 import NIOCore
 import SidecarProtocol
+import SystemIO
 import Transport
 
 final class MeshListeners {

@@ -5,6 +5,7 @@ import CLua
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 enum ScriptProcess {

@@ -1,3 +1,4 @@
+import SystemIO
 import Transport
 
 /// Starts the process that runs scripts, which the state's process may not do itself.

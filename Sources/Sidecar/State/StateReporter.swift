@@ -1,6 +1,7 @@
 // The state's way to its sidecar.
 
 import Glibc
+import SystemIO
 import Transport
 
 /// Sending waits until the sidecar has made room, so nothing piles up here and nothing is lost. The sidecar never

@@ -2,6 +2,7 @@ import Glibc
 import Primitives
 import ReplicatedState
 import StateFiles
+import SystemIO
 import Transport
 
 /// One replica's place on this host: a folder under the workload's, locked for as long as this process

@@ -1,5 +1,6 @@
 import Primitives
 import ReplicatedState
+import SystemIO
 import Transport
 
 /// A thread that runs a state's background jobs, one after the other.

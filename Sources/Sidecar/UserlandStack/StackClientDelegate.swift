@@ -1,5 +1,6 @@
 import Glibc
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// What the workload does through its TAP. All calls come on the client's event loop.

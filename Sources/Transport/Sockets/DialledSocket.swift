@@ -1,6 +1,7 @@
 import Glibc
 import NIOCore
 import SidecarProtocol
+import SystemIO
 
 /// A connection that is being made, on the event loop's own epoll.
 package final class DialledSocket: SocketUser {

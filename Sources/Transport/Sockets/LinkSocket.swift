@@ -6,6 +6,7 @@ import Glibc
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 /// Who has the session.
 protocol LinkSocketUser: AnyObject {

@@ -6,7 +6,7 @@ import ConfinementAttack
 import Glibc
 import Node
 import Sidecar
-import Transport
+import SystemIO
 
 let role = CommandLine.arguments.dropFirst().first ?? ""
 

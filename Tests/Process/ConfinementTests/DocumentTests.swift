@@ -2,8 +2,8 @@ import CLinuxShims
 import Foundation
 import Node
 import Sidecar
+import SystemIO
 import Testing
-import Transport
 
 /// docs/CONFINEMENT.md lists what each process may call, from the tables that its filter is made of.
 ///

@@ -2,6 +2,7 @@ import Glibc
 import Sidecar
 import SidecarProtocol
 import Synchronization
+import SystemIO
 import Transport
 
 /// Starts the stack's process for a client, as the launcher does for a sidecar.

@@ -1,4 +1,5 @@
 import SidecarProtocol
+import SystemIO
 import Testing
 import Transport
 

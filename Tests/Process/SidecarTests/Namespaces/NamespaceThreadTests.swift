@@ -2,6 +2,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Testing
 import Transport
 

@@ -1,6 +1,7 @@
 import Glibc
 import Primitives
 import ReplicatedState
+import SystemIO
 import Testing
 import Transport
 

@@ -3,6 +3,7 @@ import Glibc
 import Primitives
 import ReplicatedState
 import SidecarProtocol
+import SystemIO
 import Testing
 import Transport
 

@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 extension SystemCalls {
     package static let eventLoop = waiting + transfer + connections
