@@ -7,6 +7,14 @@ extension SystemCalls {
     package static let runtime = bareRuntime + keysAndLibraries
     /// For a process that has no keys and loads no code.
     package static let bareRuntime = memory + threads + signals + time + itself
+    /// For a process that starts no thread either.
+    static let singleThread: [SystemCall] =
+        memory + signals + time + [
+            SystemCall("futex", SYS_futex, because: "locks"),
+            SystemCall("getpid", SYS_getpid, because: "abort raises its own signal"),
+            SystemCall("gettid", SYS_gettid, because: "abort raises its own signal"),
+            SystemCall("exit_group", SYS_exit_group, because: "the process's end"),
+        ]
 
     private static let keysAndLibraries: [SystemCall] = [
         SystemCall(

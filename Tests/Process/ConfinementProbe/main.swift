@@ -1,4 +1,4 @@
-// `ConfinementProbe sidecar|node|issuer|rendezvous|state|scripts|none` closes a child of itself in for each attempt, as that process
+// `ConfinementProbe ROLE|none` closes a child of itself in for each attempt, as that process
 // closes itself in, and says what became of it: `NAME allowed`, `denied`, `killed`, or `open` without a filter.
 
 import CLinuxShims
@@ -18,6 +18,8 @@ func enter() -> [SystemError] {
     case "state": Confinement.enterAsState()
     case "scripts": Confinement.enterAsScripts()
     case "rendezvous": Confinement.enterAsRendezvous()
+    case "parser": Confinement.enterAsParser()
+    case "volume-files": Confinement.enterAsVolumeFiles()
     default: []
     }
 }

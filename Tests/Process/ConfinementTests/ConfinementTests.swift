@@ -81,7 +81,7 @@ struct ConfinementTests {
 
     @Test(
         "what runs scripts, and what talks to the hash table, have their memory and open nothing",
-        .enabled(if: geteuid() == 0, "needs root"), arguments: ["scripts", "rendezvous"])
+        .enabled(if: geteuid() == 0, "needs root"), arguments: ["scripts", "rendezvous", "parser"])
     func memoryAlone(role: String) throws {
         let results = try attempts(as: role)
         #expect(names(results, "allowed") == ["memory"])
@@ -102,6 +102,16 @@ struct ConfinementTests {
             names(results, "allowed") == Self.ordinary.union(["tcp", "unix", "spawn", "execve", "seccomp"]))
         #expect(names(results, "denied") == Self.refused.union(["ping"]))
         #expect(names(results, "killed").isSuperset(of: Self.deadly))
+        #expect(names(results, "open").isEmpty)
+    }
+
+    @Test(
+        "the process for volumes' files can neither connect, execute nor mount",
+        .enabled(if: geteuid() == 0, "needs root"))
+    func volumeFiles() throws {
+        let results = try attempts(as: "volume-files")
+        #expect(names(results, "allowed") == Self.ordinary.union(["owner", "link"]))
+        #expect(names(results, "killed").isSuperset(of: Self.deadly.union(["execve", "execveat"])))
         #expect(names(results, "open").isEmpty)
     }
 

@@ -17,6 +17,7 @@ struct DocumentTests {
         ("sidecar", Confinement.sidecarCalls), ("node", Confinement.nodeCalls),
         ("issuer", Confinement.issuerCalls), ("scripts", Confinement.scriptsCalls),
         ("rendezvous", Confinement.rendezvousCalls), ("state", Confinement.stateCalls),
+        ("parser", Confinement.parserCalls), ("volume-files", Confinement.volumeFilesCalls),
     ]
 
     @Test("is the one of the documentation")

@@ -1,0 +1,74 @@
+// The confinement of the small processes inside `mesh` and `mesh-runner` that parse others' bytes.
+
+import CLinuxShims
+import Glibc
+
+extension Confinement {
+    /// For a process that only computes, and uses the sockets that it already has.
+    package static let parserCalls: [SystemCall] = SystemCalls.singleThread + SystemCalls.openSockets
+
+    /// For `mesh volume-files`: files of any owner, but no new socket, program or mount.
+    package static let volumeFilesCalls: [SystemCall] =
+        SystemCalls.runtime + SystemCalls.openSockets + SystemCalls.files + SystemCalls.volumeTrees
+
+    /// CAP_CHOWN, CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH, CAP_FOWNER, CAP_FSETID, and CAP_SETFCAP.
+    private static let fileCapabilities: UInt64 = 0b1_1111 | 1 << 31
+
+    package static func enterAsParser() -> [SystemError] { enter(keeping: 0, parserCalls) }
+
+    package static func enterAsVolumeFiles() -> [SystemError] {
+        enter(keeping: fileCapabilities, volumeFilesCalls)
+    }
+
+    /// Reports the steps that failed, for a process whose log is its standard error.
+    package static func log(_ failures: [SystemError]) {
+        for failure in failures {
+            let line: String = "mesh: this process isn't fully confined: \(failure); see mesh check\n"
+            _ = write(STDERR_FILENO, line, line.utf8.count)
+        }
+    }
+}
+
+extension SystemCalls {
+    fileprivate static let openSockets: [SystemCall] =
+        [
+            SystemCall("read", SYS_read, because: "its open descriptors"),
+            SystemCall("write", SYS_write, because: "its open descriptors"),
+            SystemCall("writev", SYS_writev, because: "the text of a crash"),
+            SystemCall("recvfrom", SYS_recvfrom, because: "its open sockets"),
+            SystemCall("sendto", SYS_sendto, because: "its open sockets"),
+            SystemCall("ppoll", SYS_ppoll, because: "waiting for them"),
+            SystemCall("close", SYS_close, because: "descriptors"),
+        ] + oldOpenSockets
+
+    fileprivate static let volumeTrees: [SystemCall] =
+        [
+            SystemCall("fcntl", SYS_fcntl, because: "listing an open directory"),
+            SystemCall("getcwd", SYS_getcwd, because: "the real path of a volume"),
+            SystemCall("flistxattr", SYS_flistxattr, because: "a snapshot has extended attributes"),
+            SystemCall("fgetxattr", SYS_fgetxattr, because: "a snapshot has extended attributes"),
+            SystemCall("lsetxattr", SYS_lsetxattr, because: "unpacking: extended attributes"),
+            SystemCall("linkat", SYS_linkat, because: "unpacking: files"),
+            SystemCall("symlinkat", SYS_symlinkat, because: "unpacking: links"),
+            SystemCall(
+                "mknodat", SYS_mknodat, .has(2, Int32(S_IFIFO)), only: "named pipes", because: "unpacking"),
+            SystemCall("fchownat", SYS_fchownat, because: "unpacking: owners"),
+            SystemCall("utimensat", SYS_utimensat, because: "unpacking: times"),
+        ] + oldVolumeTrees
+
+    #if arch(x86_64)
+        private static let oldOpenSockets: [SystemCall] = [
+            SystemCall("poll", SYS_poll, because: "waiting for them")
+        ]
+        private static let oldVolumeTrees: [SystemCall] = [
+            SystemCall("link", SYS_link, because: "unpacking: files"),
+            SystemCall("symlink", SYS_symlink, because: "unpacking: links"),
+            SystemCall(
+                "mknod", SYS_mknod, .has(1, Int32(S_IFIFO)), only: "named pipes", because: "unpacking"),
+            SystemCall("lchown", SYS_lchown, because: "unpacking: owners"),
+        ]
+    #else
+        private static let oldOpenSockets: [SystemCall] = []
+        private static let oldVolumeTrees: [SystemCall] = []
+    #endif
+}
