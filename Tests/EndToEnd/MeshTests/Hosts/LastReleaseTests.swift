@@ -64,7 +64,8 @@ struct LastReleaseTests {
     }
 
     @Test(
-        "its state folder opens whole: both kinds of state, the policy, the records and the applied workloads"
+        "its state folder opens whole: both kinds of state, the policy, the records and the applied workloads",
+        .enabled(if: access(release + "/state.tar.xz", F_OK) == 0, "no release is there with its saved state")
     )
     func stateFolder() async throws {
         try Skip.unlessInstalled("redis-cli")

@@ -20,7 +20,9 @@ struct ReleasedTests {
 
     @Test(
         "a state folder of the release opens whole: data, policy, trust and records",
-        .enabled(if: isThere, "no release is there: name its folder in MESH_RELEASED"))
+        .enabled(
+            if: FileManager.default.fileExists(atPath: release + "/state.tar.xz"),
+            "no release is there with its saved state"))
     func state() async throws {
         try await Mesh.with(Setting(.veth, .ordinary)) { mesh in
             try Skip.unlessInstalled("redis-cli")
