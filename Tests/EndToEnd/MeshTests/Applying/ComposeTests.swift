@@ -38,15 +38,15 @@ struct ComposeTests {
         """
 
     private static let database = """
-        for file in /usr/lib/postgresql/15/bin/{postgres,initdb,psql,pg_isready}; do
+        for file in \(Installed.postgres)/bin/{postgres,initdb,psql,pg_isready}; do
             mkdir -p ".$(dirname $file)"; cp $file .$file; ln -sf $file usr/bin/
             ldd $file | grep -o '/[^ ]*' | while read -r library; do
                 mkdir -p ".$(dirname $library)"; [ -e .$library ] || cp -L $library .$library
             done
         done
-        mkdir -p usr/lib/postgresql/15/lib usr/share/postgresql
-        cp /usr/lib/postgresql/15/lib/{plpgsql,dict_snowball}.so usr/lib/postgresql/15/lib/
-        cp -a /usr/share/postgresql/15 usr/share/postgresql/; mkdir -p var/run/postgresql
+        mkdir -p .\(Installed.postgres)/lib usr/share/postgresql
+        cp \(Installed.postgres)/lib/{plpgsql,dict_snowball}.so .\(Installed.postgres)/lib/
+        cp -a /usr/share/postgresql/\(Installed.postgresVersion) usr/share/postgresql/; mkdir -p var/run/postgresql
         """
 
     private static func shop(_ datapath: Datapath, port: UInt16, user: String) -> String {
@@ -89,7 +89,7 @@ struct ComposeTests {
 
     @Test("python with redis and postgres comes up in its order, and answers", arguments: Setting.pairs)
     func shop(_ setting: Setting) async throws {
-        try Skip.unlessInstalled("python3", "redis-server", "curl", "/usr/lib/postgresql/15/bin/postgres")
+        try Skip.unlessInstalled("python3", "redis-server", "curl", "\(Installed.postgres)/bin/postgres")
         try await Mesh.with(setting) { mesh in
             let maker = ImageMaker(mesh: mesh)
             try await maker.add(

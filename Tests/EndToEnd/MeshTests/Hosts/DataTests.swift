@@ -47,7 +47,7 @@ struct DataTests {
 
     // MARK: The first host burns
 
-    static let postgres = "/usr/lib/postgresql/15"
+    static let postgres = Installed.postgres
 
     private static let database = """
         export PATH=$PATH:\(postgres)/bin PGDATA=/data/pg
@@ -100,7 +100,7 @@ struct DataTests {
                 done
             done
             cp \(Self.postgres)/lib/{plpgsql,dict_snowball}.so .\(Self.postgres)/lib/
-            cp -rL /usr/share/postgresql/15 usr/share/postgresql/; mkdir usr/share/zoneinfo
+            cp -rL /usr/share/postgresql/\(Installed.postgresVersion) usr/share/postgresql/; mkdir usr/share/zoneinfo
             cp \(try mesh.write(Self.database, to: "database")) database
             cp \(try mesh.write(Self.page, to: "page", mode: 0o755)) srv/cgi-bin/shop
             """

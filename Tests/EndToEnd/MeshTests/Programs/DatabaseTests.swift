@@ -108,7 +108,7 @@ struct DatabaseTests {
 }
 
 enum Postgres {
-    static let folder = "/usr/lib/postgresql/15/bin"
+    static let folder = "\(Installed.postgres)/bin"
 
     static func path(_ mesh: Mesh) -> String { "\(folder):\(mesh.bin):\(Installed.searchPath)" }
 
