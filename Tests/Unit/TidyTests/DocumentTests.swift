@@ -131,7 +131,8 @@ struct DocumentTests {
         let readme = try #require(SourceTree.text(of: "README.md"))
         let top = readme.split(separator: "\n", omittingEmptySubsequences: false).prefix(25)
             .joined(separator: "\n")
-        #expect(top.contains("make demo") && top.contains("make test"))
+        let targets: [Substring] = top.matches(of: /\n    make ([a-z-]+)/).map(\.output.1)
+        #expect(targets == ["preview", "test"])
     }
 
     @Test("the change log has a place for what isn't released")
