@@ -127,19 +127,19 @@ extension Limits {
 
     /// A message between replicas: one entry of the largest size, and a little.
     package static let raftMessageBytesMaximum = 100 << 20
-    /// Entries that one message gathers, unless a single one is larger; and a piece of an image.
+    /// Entries that one message gathers, unless a single one is larger; and a piece of a snapshot.
     package static let raftBatchBytesMaximum = 48_000
     /// Entries that are on their way to one replica.
     package static let raftInFlightBytesMaximum = 4 << 20
     /// Entries that aren't committed, all together: beyond it requests wait at the replicas that have them.
     package static let raftUncommittedBytesMaximum = 32 << 20
     /// Replicas whose clients don't wait for it hear of a commit within this.
-    package static let raftTellingSpan = MonotonicTime.Span.milliseconds(1)
+    package static let raftCommitNoticeDelay = MonotonicTime.Span.milliseconds(1)
     /// Entries that a replica keeps behind its snapshot for those that lag.
     package static let raftEntriesKept: UInt64 = 10_000
     package static let raftBytesKept = 64 << 20
     /// What may take one heartbeat to arrive and be written, before it counts as lost.
-    package static let raftBytesOfBeat = 1 << 20
+    package static let raftBytesPerHeartbeat = 1 << 20
     /// A whole state on its way to another replica.
-    package static let raftImageBytesMaximum = 4 << 30
+    package static let raftSnapshotBytesMaximum = 4 << 30
 }

@@ -43,7 +43,7 @@ struct Catalog {
     }
 
     /// The mutations that make it anew.
-    var image: [Mutation] { entries.keys.sorted().map { .setString($0, entries[$0] ?? .empty) } }
+    var snapshot: [Mutation] { entries.keys.sorted().map { .setString($0, entries[$0] ?? .empty) } }
 
     /// The value of an entry: a list of words.
     static func value(_ words: [ByteString]) -> ByteString {
@@ -92,7 +92,7 @@ extension Keyspace {
         guard isRecording else { return }
         guard !catalog.isOrdered, !catalog.entries.isEmpty else {
             record(.deleteAll)
-            for mutation in catalog.image { record(mutation) }
+            for mutation in catalog.snapshot { record(mutation) }
             return
         }
         for number in databases.indices { recordFlush(of: number) }

@@ -65,15 +65,16 @@ extension StateReplica: SharedState {
 extension StrongReplica: SharedState {
     package var role: String? {
         guard isServing, let core, core.leader != nil else { return "waiting" }
-        if core.isLeading { return "leader" }
-        return position < core.commit ? "waiting" : core.members.holdsVoter(core.id) ? "follower" : "learner"
+        if core.isLeader { return "leader" }
+        return position < core.commitIndex
+            ? "waiting" : core.members.isVoter(core.id) ? "follower" : "learner"
     }
     package mutating func leavePulses(with give: @escaping (GroupPulse?) -> Void) { pulseGiven = give }
     /// A leader can go on without its own disk, once others have what it sent.
     package var syncTimeout: MonotonicTime.Span {
         mutating get {
             guard isServing else { return .milliseconds(0) }
-            return core?.isLeading == true ? Limits.groupLeaderSyncTimeout : Limits.stateSyncTimeout
+            return core?.isLeader == true ? Limits.groupLeaderSyncTimeout : Limits.stateSyncTimeout
         }
     }
 }

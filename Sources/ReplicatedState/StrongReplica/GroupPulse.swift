@@ -29,8 +29,8 @@ package struct GroupPulse: Sendable {
         guard start + heartbeat / 2 <= now, now < start + patience else { return [] }
         let body: RaftMessage.Body =
             isLeading
-            ? .append(.init(previous: RaftPosition(), commit: 0, round: 0, entries: []))
-            : .appended(.init(round: 0, outcome: .matches(0)))
+            ? .appendEntries(.init(previous: RaftPosition(), leaderCommit: 0, round: 0, entries: []))
+            : .appendEntriesReply(.init(round: 0, outcome: .matches(0)))
         let message = StrongReplica.part(
             [RaftMessage(term: term, body).framed], hasMore: false, at: time + (now - since))
         return peers.map { ($0, message) }
@@ -41,14 +41,14 @@ extension StrongReplica {
     /// Leaves the pulse as it is now with the owner, before anything that may take long.
     mutating func leavePulse(at now: Now) {
         guard let giveAway = pulseGiven, let core else { return }
-        let (term, leader) = (core.promise.term, core.leader)
+        let (term, leader) = (core.hardState.currentTerm, core.leader)
         let isNew = pulse.map { $0.term != term || $0.since + .seconds(1) <= now.monotonic } ?? true
         guard isNew || leader != pulseLeader || arePeersNew else { return }
         (pulseLeader, arePeersNew) = (leader, false)
-        let heard = peers.filter { $0.node != nil && (core.isLeading || $0.node == leader) }
+        let heard = peers.filter { $0.node != nil && (core.isLeader || $0.node == leader) }
         let pulse = GroupPulse(
-            term: term, isLeading: core.isLeading, peers: leader == nil ? [] : heard.map(\.instance),
-            time: clock.now(now).wall, since: now.monotonic, heartbeat: settings.core.heartbeat)
+            term: term, isLeading: core.isLeader, peers: leader == nil ? [] : heard.map(\.instance),
+            time: clock.now(now).wall, since: now.monotonic, heartbeat: settings.core.heartbeatInterval)
         self.pulse = pulse
         giveAway(pulse)
     }
@@ -61,7 +61,7 @@ extension StrongReplica {
 
     /// A command may have taken long. What others have said meanwhile is heard before anybody is given up.
     mutating func hasHeardOthers(at now: Now) -> Bool {
-        let isLate = lastTurn.map { $0 + settings.core.heartbeat * 2 <= now.monotonic } ?? false
+        let isLate = lastTurn.map { $0 + settings.core.heartbeatInterval * 2 <= now.monotonic } ?? false
         lastTurn = now.monotonic
         // Once: where everything is slow, too, somebody has to be given up in the end.
         wasLate = isLate && !wasLate

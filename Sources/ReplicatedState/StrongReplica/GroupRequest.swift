@@ -84,10 +84,10 @@ struct GroupChanges: Hashable, Sendable {
     }
 
     /// A whole keyspace, without a second copy of it on the way.
-    static func image(of keyspace: Keyspace, at time: WallTime) -> [UInt8] {
+    static func snapshot(of keyspace: Keyspace, at time: WallTime) -> [UInt8] {
         var out = head(time)
         var last: ByteString?
-        keyspace.image(atMost: Limits.stateChunkBytesMaximum) { piece in
+        keyspace.snapshot(atMost: Limits.stateChunkBytesMaximum) { piece in
             for mutation in piece { mutation.encode(into: &out, after: &last) }
         }
         return out.bytes

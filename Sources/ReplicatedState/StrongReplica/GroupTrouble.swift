@@ -132,7 +132,7 @@ extension StrongReplica {
 
     private func isPair(_ members: RaftMembership) -> Bool {
         members.voters.count == 2 && members.witness == nil && members.learners.isEmpty
-            && members.holdsVoter(settings.core.id) && !settings.isGuest && !peers.contains(where: \.isGuest)
+            && members.isVoter(settings.core.id) && !settings.isGuest && !peers.contains(where: \.isGuest)
     }
 
     /// Answers what waits for a group that can't come back by itself.

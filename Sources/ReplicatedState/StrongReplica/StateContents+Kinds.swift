@@ -14,7 +14,7 @@ extension StateContents {
             return first.type == StateReplica.RecordType.epoch && first.payload.count == 4
                 ? .eventual : .strong
         }
-        return (try? RaftMemory(encoded: chunks.flatMap { $0 })) == nil ? .eventual : .strong
+        return (try? PersistentState(encoded: chunks.flatMap { $0 })) == nil ? .eventual : .strong
     }
 
     /// A log of the other kind, or of a new group, that shows what this one shows.
@@ -38,16 +38,16 @@ extension StateContents {
         }
         guard kind == .strong else {
             var shown: [Mutation] = []
-            keyspace.image(atMost: Limits.stateChunkBytesMaximum) { shown += $0 }
+            keyspace.snapshot(atMost: Limits.stateChunkBytesMaximum) { shown += $0 }
             return StateContents(showing: shown, group: files, as: name, at: now, seed: seed)
         }
-        var memory = RaftMemory()
-        memory.promise.group = group
-        memory.image.last = RaftPosition(index: 1, term: 1)
-        memory.image.members = RaftMembership(voters: [StrongReplica.node(named: name)])
-        memory.image.state = GroupChanges.image(of: keyspace, at: now.wall)
+        var persistentState = PersistentState()
+        persistentState.hardState.group = group
+        persistentState.snapshot.lastIncluded = RaftPosition(index: 1, term: 1)
+        persistentState.snapshot.members = RaftMembership(voters: [StrongReplica.node(named: name)])
+        persistentState.snapshot.state = GroupChanges.snapshot(of: keyspace, at: now.wall)
         var result = StateContents(group: files)
-        var left = memory.encoded()[...]
+        var left = persistentState.encoded()[...]
         while !left.isEmpty {
             result.chunks.append(Array(left.prefix(Limits.stateChunkBytesMaximum)))
             left = left.dropFirst(Limits.stateChunkBytesMaximum)
@@ -59,10 +59,11 @@ extension StateContents {
         let hash = SeededHash(k0: seed, k1: ~seed)
         if kind == .eventual { return try store(ReplicaID(naming: [0], epoch: 0), hash, at: now).shown() }
         do {
-            let memory = try memory()
+            let persistentState = try persistentState()
             var shown =
-                memory.image.state.isEmpty ? [] : try GroupChanges(encoded: memory.image.state).mutations
-            for entry in memory.entries {
+                persistentState.snapshot.state.isEmpty
+                ? [] : try GroupChanges(encoded: persistentState.snapshot.state).mutations
+            for entry in persistentState.entries {
                 guard case .changes(_, let bytes, _) = entry.content, !bytes.isEmpty else { continue }
                 shown += try GroupChanges(encoded: bytes).mutations
             }
@@ -72,21 +73,23 @@ extension StateContents {
         }
     }
 
-    private func memory() throws -> RaftMemory {
-        var memory = chunks.isEmpty ? RaftMemory() : try RaftMemory(encoded: chunks.flatMap { $0 })
+    private func persistentState() throws -> PersistentState {
+        var persistentState =
+            chunks.isEmpty ? PersistentState() : try PersistentState(encoded: chunks.flatMap { $0 })
         for record in records {
-            guard memory.add(try RaftRecord(type: record.type, record.payload)) else {
+            guard persistentState.add(try RaftRecord(type: record.type, record.payload)) else {
                 throw StateUnreadable(description: "its records don't fit together")
             }
         }
-        return memory
+        return persistentState
     }
 
     /// Up to where a strong state's log goes: of two replicas the one with the later end has more. Nil: it can't be read.
     package var end: RaftPosition? {
-        guard kind == .strong, let memory = try? memory() else { return nil }
-        let last = memory.image.last
+        guard kind == .strong, let persistentState = try? persistentState() else { return nil }
+        let last = persistentState.snapshot.lastIncluded
         return RaftPosition(
-            index: last.index + UInt64(memory.entries.count), term: memory.entries.last?.term ?? last.term)
+            index: last.index + UInt64(persistentState.entries.count),
+            term: persistentState.entries.last?.term ?? last.term)
     }
 }

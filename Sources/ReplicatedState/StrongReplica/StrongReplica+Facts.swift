@@ -37,7 +37,7 @@ final class GroupFacts {
         let names = { (nodes: [RaftNodeID]) in nodes.map(\.text).joined(separator: ",") }
         return [
             ("raft_replica", own.text), ("raft_group", String(group, radix: 16)),
-            ("raft_role", leader == own ? "leader" : members.holdsVoter(own) ? "follower" : "learner"),
+            ("raft_role", leader == own ? "leader" : members.isVoter(own) ? "follower" : "learner"),
             ("raft_witness", members.witness?.text ?? ""),
             ("raft_leader", leader?.text ?? ""), ("raft_term", String(term)),
             ("raft_voters", names(members.voters)), ("raft_learners", names(members.learners)),
@@ -60,10 +60,10 @@ extension StrongReplica {
     private mutating func noteFacts() {
         guard areFactsOld, let core else { return }
         areFactsOld = false
-        (facts.own, facts.group, facts.term) = (core.id, core.promise.group, core.promise.term)
+        (facts.own, facts.group, facts.term) = (core.id, core.hardState.group, core.hardState.currentTerm)
         facts.members = core.members
         facts.connected = peers.compactMap(\.node).sorted()
-        (facts.last, facts.commit, facts.position) = (core.last.index, core.commit, position)
+        (facts.last, facts.commit, facts.position) = (core.last.index, core.commitIndex, position)
         facts.log = storage.status
     }
 
@@ -107,10 +107,10 @@ extension StrongReplica {
     package var status: String {
         guard let core else { return "reads its log" }
         return
-            "\(phase), term \(core.promise.term), leader \(core.leader?.text ?? "none"), entries \(core.last.index), "
-            + "committed \(core.commit), applied \(position), voters \(core.members.voters.count), peers "
+            "\(phase), term \(core.hardState.currentTerm), leader \(core.leader?.text ?? "none"), entries \(core.last.index), "
+            + "committed \(core.commitIndex), applied \(position), voters \(core.members.voters.count), peers "
             + "\(peers.count { $0.node != nil }) of \(peers.count), asked \(asked.count), reading \(reading.count), waiting "
-            + "\(waiting.count), astray \(isAstray), save \(isSaveWanted), image \(isImageWanted)"
+            + "\(waiting.count), astray \(hasDiverged), save \(isSaveWanted), image \(isSnapshotWanted)"
     }
 
     /// For a log line.

@@ -39,7 +39,7 @@ struct GroupGreeting: Hashable {
     var group: UInt64
     var node: RaftNodeID
     /// How often it was started.
-    var life: UInt64
+    var incarnation: UInt64
     /// What the greeted one was known to have been started already; 0: not at all.
     var known: UInt64
     /// It runs beside others, maybe for a moment only.
@@ -59,7 +59,7 @@ struct GroupGreeting: Hashable {
         out.byte((isGuest ? 1 : 0) | (isWitness ? 2 : 0) | (takesPieces ? 4 : 0) | (readsSummaries ? 64 : 0))
         out.fixed(group)
         out.fixed(node.number)
-        out.unsigned(life)
+        out.unsigned(incarnation)
         out.unsigned(known)
         if let events { out.unsigned(UInt64(events)) }
         return out.bytes
@@ -74,16 +74,16 @@ struct GroupGreeting: Hashable {
         readsSummaries = flags & 64 != 0
         group = try reader.fixed()
         node = RaftNodeID(try reader.fixed())
-        life = try reader.unsigned()
+        incarnation = try reader.unsigned()
         known = try reader.unsigned()
         if reader.remaining > 0 { events = UInt16(truncatingIfNeeded: try reader.unsigned()) }
     }
 
     init(
-        group: UInt64, node: RaftNodeID, life: UInt64, known: UInt64 = 0, isGuest: Bool = false,
+        group: UInt64, node: RaftNodeID, incarnation: UInt64, known: UInt64 = 0, isGuest: Bool = false,
         isWitness: Bool = false
     ) {
-        (self.group, self.node, self.life) = (group, node, life)
+        (self.group, self.node, self.incarnation) = (group, node, incarnation)
         (self.known, self.isGuest, self.isWitness) = (known, isGuest, isWitness)
     }
 }
@@ -103,7 +103,9 @@ extension StrongReplica {
         let node = peers.first { $0.instance == instance }?.node
         peers.removeAll { $0.instance == instance }
         arePeersNew = true
-        if let node, !peers.contains(where: { $0.node == node }) { core?.lost(node, at: now.monotonic) }
+        if let node, !peers.contains(where: { $0.node == node }) {
+            core?.peerDisconnected(node, at: now.monotonic)
+        }
         if isServing { turn(at: now) }
         take(&out)
     }
@@ -114,54 +116,56 @@ extension StrongReplica {
     private mutating func greet(_ instance: InstanceID, known: UInt64 = 0) {
         guard let core else { return }
         var greeting = GroupGreeting(
-            group: core.promise.group, node: core.id, life: core.promise.life, known: known,
+            group: core.hardState.group, node: core.id, incarnation: core.hardState.incarnation, known: known,
             isGuest: settings.isGuest, isWitness: settings.core.isWitness)
         greeting.events = greetedEvents.rawValue
         effects.append(.send([Message.greeting] + greeting.encoded(), to: instance))
     }
 
-    mutating func take(_ greeting: GroupGreeting, from place: Int, at now: Now) {
+    mutating func take(_ greeting: GroupGreeting, from peerIndex: Int, at now: Now) {
         guard let core, !isOutdated else { return }
-        let instance = peers[place].instance
+        let instance = peers[peerIndex].instance
         if greeting.node == core.id {
             return refuse(
-                place, "it goes by this replica's name: one of their directories is a copy of the other's")
-        }
-        if greeting.group != 0, core.promise.group != 0, greeting.group != core.promise.group {
-            peers[place].isForeign = true
-            return refuse(
-                place,
-                "it belongs to another group of this workload (\(hexadecimal(greeting.group)), here "
-                    + "\(hexadecimal(core.promise.group))): export the state of one, move its directory away and start it again"
+                peerIndex, "it goes by this replica's name: one of their directories is a copy of the other's"
             )
         }
-        guard greeting.known <= core.promise.life else {
+        if greeting.group != 0, core.hardState.group != 0, greeting.group != core.hardState.group {
+            peers[peerIndex].isForeign = true
+            return refuse(
+                peerIndex,
+                "it belongs to another group of this workload (\(hexadecimal(greeting.group)), here "
+                    + "\(hexadecimal(core.hardState.group))): export the state of one, move its directory away and start it again"
+            )
+        }
+        guard greeting.known <= core.hardState.incarnation else {
             // What it has promised is forgotten: it must not say anything any more.
             isOutdated = true
-            for place in peers.indices { peers[place].node = nil }
+            for peerIndex in peers.indices { peers[peerIndex].node = nil }
             nextLook = now.monotonic
             return
         }
-        if let known = lives[greeting.node], greeting.life < known {
+        if let known = incarnations[greeting.node], greeting.incarnation < known {
             greet(instance, known: known)
-            return refuse(place, "its directory is older than its earlier messages")
+            return refuse(peerIndex, "its directory is older than its earlier messages")
         }
         // Its state may have been started again behind a session whose end wasn't seen here.
-        let isRestarted = lives.updateValue(greeting.life, forKey: greeting.node) != greeting.life
+        let isRestarted =
+            incarnations.updateValue(greeting.incarnation, forKey: greeting.node) != greeting.incarnation
         if greeting.isGuest {
             self.core?.holdBack(greeting.node, until: now.monotonic + Limits.groupGuestTimeout)
         }
-        let isNew = peers[place].node == nil || isRestarted
-        peers[place].node = greeting.node
-        (peers[place].isGuest, peers[place].isWitness) = (greeting.isGuest, greeting.isWitness)
-        peers[place].takesPieces = greeting.takesPieces
-        peers[place].events = KeyEventClasses(rawValue: greeting.events ?? 0)
+        let isNew = peers[peerIndex].node == nil || isRestarted
+        peers[peerIndex].node = greeting.node
+        (peers[peerIndex].isGuest, peers[peerIndex].isWitness) = (greeting.isGuest, greeting.isWitness)
+        peers[peerIndex].takesPieces = greeting.takesPieces
+        peers[peerIndex].events = KeyEventClasses(rawValue: greeting.events ?? 0)
         older.removeAll { $0 == greeting.node }
         if greeting.events == nil, !greeting.isWitness { older.append(greeting.node) }
         summaries.readers.remove(greeting.node)
         if greeting.readsSummaries { summaries.readers.insert(greeting.node) }
         arePeersNew = true
-        if core.promise.group == 0, greeting.group != 0 {
+        if core.hardState.group == 0, greeting.group != 0 {
             self.core?.join(greeting.group)
             effects.append(
                 .log(.notice, "this replica joins the state's group \(hexadecimal(greeting.group))"))
@@ -169,7 +173,7 @@ extension StrongReplica {
         } else if isNew {
             greet(instance)
         }
-        self.core?.met(greeting.node, at: now.monotonic)
+        self.core?.peerConnected(greeting.node, at: now.monotonic)
     }
 
     /// Tells the others when a client has changed which events this replica publishes.
@@ -194,15 +198,15 @@ extension StrongReplica {
 
     private func hexadecimal(_ number: UInt64) -> String { String(number, radix: 16) }
 
-    private mutating func refuse(_ place: Int, _ why: String) {
-        peers[place].node = nil
-        effects.append(.log(.error, "replica \(peers[place].instance) isn't listened to: \(why)"))
+    private mutating func refuse(_ peerIndex: Int, _ why: String) {
+        peers[peerIndex].node = nil
+        effects.append(.log(.error, "replica \(peers[peerIndex].instance) isn't listened to: \(why)"))
         facts.refused += 1
     }
 
     /// The leader takes in those that belong to its group and aren't members yet.
     mutating func welcome(at now: Now) {
-        guard let core, core.isLeading else { return }
+        guard let core, core.isLeader else { return }
         if chooseWitness(core.members, at: now) { return }
         let members = core.members
         let new = peers.filter { !$0.isLeaving && !$0.isWitness }.compactMap(\.node)
@@ -227,7 +231,7 @@ extension StrongReplica {
 extension Limits {
     /// A replica that was started beside others, as tools are, votes after this.
     static let groupGuestTimeout = MonotonicTime.Span.seconds(3)
-    /// Entries that one message of the core gathers, and a piece of an image.
+    /// Entries that one message of the core gathers, and a piece of a snapshot.
     static let groupBatchBytes = 256 << 10
     /// Some syncs of a quick disk.
     static let groupSparingSpan = MonotonicTime.Span.milliseconds(3)

@@ -17,10 +17,10 @@ extension StrongReplica {
         guard isServing, let core, peers.contains(where: { $0.node != nil }) else {
             return out.append(.leads(false))
         }
-        if core.isLeading {
+        if core.isLeader {
             leavers.append(core.id)
-        } else if let place = peers.firstIndex(where: { $0.node == core.leader }), core.leader != nil {
-            effects.append(.send([Message.leaving], to: peers[place].instance))
+        } else if let peerIndex = peers.firstIndex(where: { $0.node == core.leader }), core.leader != nil {
+            effects.append(.send([Message.leaving], to: peers[peerIndex].instance))
         } else {
             effects.append(.leads(false))
         }
@@ -30,14 +30,14 @@ extension StrongReplica {
         take(&out)
     }
 
-    mutating func takeLeaving(from place: Int, at now: Now) {
-        guard let node = peers[place].node, let core else { return }
-        guard core.isLeading else {
+    mutating func takeLeaving(from peerIndex: Int, at now: Now) {
+        guard let node = peers[peerIndex].node, let core else { return }
+        guard core.isLeader else {
             // The leader's answer.
             if node == core.leader { effects.append(.leads(false)) }
             return
         }
-        peers[place].isLeaving = true
+        peers[peerIndex].isLeaving = true
         if !leavers.contains(node) { leavers.append(node) }
         release(at: now)
     }
@@ -45,7 +45,7 @@ extension StrongReplica {
     /// Lets those go whom the others can do without, and makes it so where they can't.
     mutating func release(at now: Now) {
         guard !leavers.isEmpty, let core else { return }
-        guard core.isLeading else {
+        guard core.isLeader else {
             leavers = []
             return
         }
@@ -67,7 +67,7 @@ extension StrongReplica {
         }
         for node in leavers {
             if node == core.id {
-                self.core?.handOver(at: now.monotonic)
+                self.core?.transferLeadership(at: now.monotonic)
             } else if let peer = peers.first(where: { $0.node == node }) {
                 effects.append(.send([Message.leaving], to: peer.instance))
             }

@@ -1,4 +1,4 @@
-// What the core and the disk want: entries, images, and a keyspace that is read again.
+// What the core and the disk want: entries, snapshots, and a keyspace that is read again.
 
 import Primitives
 
@@ -13,25 +13,25 @@ extension StrongReplica {
         case .send(let node, let message):
             if !withholds(message, from: node) { send(message, to: node, at: now) }
         case .committed(let index, let entry, let isRepeated):
-            guard index > position, !isAstray else { return }
+            guard index > position, !hasDiverged else { return }
             if !isRepeated { apply(entry, index, at: now) }
             position = index
-        case .leads(let term): lead(term, at: now)
-        case .follows(let leader):
+        case .becameLeader(let term): lead(term, at: now)
+        case .becameFollower(let leader):
             waiting = []
             facts.leader = leader
             effects.append(.leads(false))
-        case .dropped(let index):
+        case .truncated(let index):
             guard index <= position else { return }
-            isAstray = true
+            hasDiverged = true
             server.disown(from: index, now: clock.now(now))
         case .execute(let tag, let payload): execute(tag, payload, at: now)
         case .answered(let number, let answer): answered(number, answer, at: now)
         case .readable(let ids): readable(ids, at: now)
-        case .imageWanted: isImageWanted = true
-        case .install(let image):
-            installing = image
-            storage.install(image)
+        case .snapshotWanted: isSnapshotWanted = true
+        case .install(let snapshot):
+            installing = snapshot
+            storage.install(snapshot)
         case .fault(let text):
             effects.append(.log(.error, "another replica sent an impossible message: \(text)"))
         }
@@ -60,7 +60,7 @@ extension StrongReplica {
 
     /// Applies what the log has behind the keyspace.
     private mutating func catchUp(to index: UInt64, at now: Now) {
-        for entry in core?.entries(behind: position) ?? [] where position < index {
+        for entry in core?.entries(after: position) ?? [] where position < index {
             // First: who is served meanwhile has seen the entry.
             position += 1
             apply(entry, position, at: now)
@@ -82,7 +82,7 @@ extension StrongReplica {
         case .perform(let job):
             jobs += 1
             effects.append(.perform(job))
-        case .opened(let memory, let records): opened(memory, records, at: now)
+        case .opened(let persistentState, let records): opened(persistentState, records, at: now)
         case .refused(let refusal):
             effects.append(.failed(refusal.description(in: .strong, other: settings.otherFiles)))
         case .gapped: effects.append(.failed("the log's records don't fit together: see `mesh state verify`"))
@@ -93,9 +93,9 @@ extension StrongReplica {
             (summaries.saved, summaries.isSaving) = (index, false)
             facts.lastSnapshot = now.wall
         case .installed:
-            guard let image = installing else { return }
+            guard let snapshot = installing else { return }
             installing = nil
-            guard load(image, at: now) else { return }
+            guard load(snapshot, at: now) else { return }
             core?.installed(at: now.monotonic)
         case .closed:
             if case .reopening = phase {
@@ -111,30 +111,30 @@ extension StrongReplica {
                 isFull ? "the disk is full, writes are refused until there is space" : "there is space again"
             effects.append(.log(isFull ? .error : .notice, text))
             // Another may have room.
-            if isFull { core?.handOver(at: now.monotonic) }
+            if isFull { core?.transferLeadership(at: now.monotonic) }
         case .crash(let why): effects.append(.failed(why))
         }
     }
 
-    private mutating func opened(_ memory: RaftMemory, _ records: UInt64, at now: Now) {
-        if case .reopening = phase { return reopened(memory, at: now) }
-        guard load(memory.image, at: now) else { return }
+    private mutating func opened(_ persistentState: PersistentState, _ records: UInt64, at now: Now) {
+        if case .reopening = phase { return reopened(persistentState, at: now) }
+        guard load(persistentState.snapshot, at: now) else { return }
         core = RaftCore(
-            settings.core, memory: memory, records: records,
+            settings.core, persistentState: persistentState, records: records,
             forming: settings.founds.map { _ in RaftMembership(voters: [settings.core.id]) },
-            group: settings.founds ?? 0, at: now.monotonic, dice: settings.seed)
+            group: settings.founds ?? 0, at: now.monotonic, randomState: settings.seed)
         phase = .serving
         effects.append(.ready)
         greetEarly(at: now)
     }
 
-    /// Takes an image in the place of all that is in the keyspace. False: it can't be read.
-    private mutating func load(_ image: RaftImage, at now: Now) -> Bool {
+    /// Takes a snapshot in place of all that is in the keyspace. False: it can't be read.
+    private mutating func load(_ snapshot: RaftSnapshot, at now: Now) -> Bool {
         server.forgetAll(now: clock.now(now))
-        position = image.last.index
-        guard !image.state.isEmpty else { return true }
+        position = snapshot.lastIncluded.index
+        guard !snapshot.state.isEmpty else { return true }
         do {
-            server.apply(try GroupChanges(encoded: image.state).mutations, now: clock.now(now))
+            server.apply(try GroupChanges(encoded: snapshot.state).mutations, now: clock.now(now))
             return true
         } catch {
             effects.append(.failed("the snapshot can't be read: \(error); update mesh"))
@@ -142,19 +142,19 @@ extension StrongReplica {
         }
     }
 
-    // MARK: Images
+    // MARK: Snapshots
 
     /// Hands out what is asked for, once the keyspace has what is committed and nothing else.
-    mutating func makeImages(at now: Now) -> Bool {
+    mutating func makeSnapshots(at now: Now) -> Bool {
         if facts.wantsSnapshot { (facts.wantsSnapshot, isSaveWanted) = (false, true) }
-        guard isSaveWanted || isImageWanted || !waiting.isEmpty else { return false }
-        guard let core, core.commit == position, installing == nil, !isAstray else { return false }
-        if isSaveWanted || isImageWanted {
+        guard isSaveWanted || isSnapshotWanted || !waiting.isEmpty else { return false }
+        guard let core, core.commitIndex == position, installing == nil, !hasDiverged else { return false }
+        if isSaveWanted || isSnapshotWanted {
             let time = WallTime(milliseconds: server.keyspace.now)
-            let state = GroupChanges.image(of: server.keyspace, at: time)
-            if isSaveWanted { storage.save(core.memory(state: state)) }
-            if isImageWanted { self.core?.give(state: state) }
-            (isSaveWanted, isImageWanted) = (false, false)
+            let state = GroupChanges.snapshot(of: server.keyspace, at: time)
+            if isSaveWanted { storage.save(core.persistentState(state: state)) }
+            if isSnapshotWanted { self.core?.provideSnapshot(state: state) }
+            (isSaveWanted, isSnapshotWanted) = (false, false)
         }
         let requests = waiting
         waiting = []
@@ -167,11 +167,11 @@ extension StrongReplica {
     /// A leader has refused a request that it had run. The group hears the refusal first, and gets another leader, so that
     /// nobody waits while the log is read.
     mutating func mayReopen(at now: Now) -> Bool {
-        guard let core, core.isLeading else { return true }
-        guard core.commit == core.last.index else { return false }
-        if !isReplaced { self.core?.handOver(at: now.monotonic) }
+        guard let core, core.isLeader else { return true }
+        guard core.commitIndex == core.last.index else { return false }
+        if !isReplaced { self.core?.transferLeadership(at: now.monotonic) }
         isReplaced = true
-        return self.core?.isHandingOver != true
+        return self.core?.isTransferringLeadership != true
     }
 
     /// Closes the log, to read it again. Nothing is heard meanwhile.
@@ -191,10 +191,10 @@ extension StrongReplica {
         storing(at: now) { storage, found in storage.open(&found) }
     }
 
-    private mutating func reopened(_ memory: RaftMemory, at now: Now) {
-        guard let core, load(memory.image, at: now) else { return }
-        catchUp(to: core.isLeading ? core.last.index : core.commit, at: now)
-        (isAstray, isReplaced, phase) = (false, false, .serving)
+    private mutating func reopened(_ persistentState: PersistentState, at now: Now) {
+        guard let core, load(persistentState.snapshot, at: now) else { return }
+        catchUp(to: core.isLeader ? core.last.index : core.commitIndex, at: now)
+        (hasDiverged, isReplaced, phase) = (false, false, .serving)
         let records = lateRecords
         lateRecords = []
         for record in records { carryOut(.persist(record), at: now) }

@@ -30,25 +30,25 @@ extension StrongReplica {
         _ message: [UInt8], from instance: InstanceID, at now: Now, effects out: inout [Effect]
     ) {
         guard core != nil, let kind = message.first,
-            let place = peers.firstIndex(where: { $0.instance == instance })
+            let peerIndex = peers.firstIndex(where: { $0.instance == instance })
         else { return }
         // While the log is read again nothing is heard but who there is.
         guard isServing || kind == Message.greeting else { return }
         switch kind {
         case Message.greeting:
             if let greeting = try? GroupGreeting(encoded: Array(message.dropFirst())) {
-                take(greeting, from: place, at: now)
+                take(greeting, from: peerIndex, at: now)
             }
-        case Message.part: take(part: message, from: place, at: now)
-        case Message.piece: take(piece: message, from: place, at: now)
+        case Message.part: take(part: message, from: peerIndex, at: now)
+        case Message.piece: take(piece: message, from: peerIndex, at: now)
         case Message.taken:
             guard message.count >= 9 else { break }
-            peers[place].lane.took(
+            peers[peerIndex].lane.took(
                 message[1..<9].reduce(0) { $0 << 8 | UInt64($1) }, at: now.monotonic)
-        case Message.leaving: takeLeaving(from: place, at: now)
+        case Message.leaving: takeLeaving(from: peerIndex, at: now)
         case StateReplica.Message.published: server.publish(message: message.dropFirst())
         case StateReplica.Message.gossip:
-            if peers[place].node == nil, facts.strangers.insert(instance).inserted {
+            if peers[peerIndex].node == nil, facts.strangers.insert(instance).inserted {
                 effects.append(
                     .log(
                         .error,
@@ -62,22 +62,22 @@ extension StrongReplica {
         take(&out)
     }
 
-    private mutating func take(part message: [UInt8], from place: Int, at now: Now) {
-        guard let node = peers[place].node, message.count >= 10 else { return }
+    private mutating func take(part message: [UInt8], from peerIndex: Int, at now: Now) {
+        guard let node = peers[peerIndex].node, message.count >= 10 else { return }
         let time = message[2..<10].reduce(0) { $0 << 8 | UInt64($1) }
-        if core?.leader == node, core?.isLeading == false {
+        if core?.leader == node, core?.isLeader == false {
             clock.hear(WallTime(milliseconds: Int64(bitPattern: time)), at: now)
         }
-        peers[place].arriving += message[10...]
+        peers[peerIndex].arriving += message[10...]
         guard message[1] == 0 else {
-            if peers[place].arriving.count > Limits.raftMessageBytesMaximum {
-                peers[place].arriving = []
-                warnOfEndless(place)
+            if peers[peerIndex].arriving.count > Limits.raftMessageBytesMaximum {
+                peers[peerIndex].arriving = []
+                warnOfEndless(peerIndex)
             }
             return
         }
-        var reader = CompactReader(peers[place].arriving)
-        peers[place].arriving = []
+        var reader = CompactReader(peers[peerIndex].arriving)
+        peers[peerIndex].arriving = []
         do {
             while reader.remaining > 0 {
                 let bytes = try reader.take(try reader.count(of: "bytes"))
@@ -86,15 +86,15 @@ extension StrongReplica {
         } catch { warn(of: error, from: node) }
     }
 
-    private mutating func take(piece message: [UInt8], from place: Int, at now: Now) {
-        let outcome = peers[place].arrival.take(message)
-        if let answer = peers[place].arrival.acknowledgement() {
-            effects.append(.send(answer, to: peers[place].instance))
+    private mutating func take(piece message: [UInt8], from peerIndex: Int, at now: Now) {
+        let outcome = peers[peerIndex].arrival.take(message)
+        if let answer = peers[peerIndex].arrival.acknowledgement() {
+            effects.append(.send(answer, to: peers[peerIndex].instance))
         }
-        guard let node = peers[place].node else { return }
+        guard let node = peers[peerIndex].node else { return }
         switch outcome {
         case .incomplete: break
-        case .endless: warnOfEndless(place)
+        case .endless: warnOfEndless(peerIndex)
         case .complete(let bytes):
             do {
                 core?.receive(try RaftMessage(encoded: bytes), from: node, at: now.monotonic)
@@ -102,8 +102,8 @@ extension StrongReplica {
         }
     }
 
-    private mutating func warnOfEndless(_ place: Int) {
-        effects.append(.log(.error, "replica \(peers[place].instance) sends a message without an end"))
+    private mutating func warnOfEndless(_ peerIndex: Int) {
+        effects.append(.log(.error, "replica \(peers[peerIndex].instance) sends a message without an end"))
     }
 
     private mutating func warn(of error: CompactError, from node: RaftNodeID) {
@@ -120,13 +120,13 @@ extension StrongReplica {
     // MARK: Saying
 
     mutating func send(_ message: RaftMessage, to node: RaftNodeID, at now: Now) {
-        guard let place = peers.lastIndex(where: { $0.node == node }) else { return }
-        guard peers[place].takesPieces else { return peers[place].leaving.append(message.framed) }
+        guard let peerIndex = peers.lastIndex(where: { $0.node == node }) else { return }
+        guard peers[peerIndex].takesPieces else { return peers[peerIndex].leaving.append(message.framed) }
         let bytes = message.encoded()
-        if message.keepsOrder, bytes.count > Limits.groupPartBytes / 2 || !peers[place].lane.isEmpty {
-            peers[place].lane.add(bytes, at: now.monotonic)
+        if message.keepsOrder, bytes.count > Limits.groupPartBytes / 2 || !peers[peerIndex].lane.isEmpty {
+            peers[peerIndex].lane.add(bytes, at: now.monotonic)
         } else {
-            peers[place].leaving.append(RaftMessage.framed(bytes))
+            peers[peerIndex].leaving.append(RaftMessage.framed(bytes))
         }
     }
 
@@ -134,22 +134,22 @@ extension StrongReplica {
     mutating func sendMessages(at now: Now) {
         let time = WallTime(milliseconds: server.keyspace.now)
         var isCrowded = false
-        for place in peers.indices {
-            if !peers[place].leaving.isEmpty { sendParts(to: place, at: time) }
-            while let piece = peers[place].lane.next(at: now.monotonic) {
-                effects.append(.send(piece, to: peers[place].instance))
+        for peerIndex in peers.indices {
+            if !peers[peerIndex].leaving.isEmpty { sendParts(to: peerIndex, at: time) }
+            while let piece = peers[peerIndex].lane.next(at: now.monotonic) {
+                effects.append(.send(piece, to: peers[peerIndex].instance))
             }
-            isCrowded = isCrowded || peers[place].lane.waiting > 0
+            isCrowded = isCrowded || peers[peerIndex].lane.waiting > 0
         }
-        if isCrowded || core?.crowded.isEmpty == false {
-            core?.crowded = peers.filter { $0.lane.waiting > 0 }.compactMap(\.node)
+        if isCrowded || core?.congested.isEmpty == false {
+            core?.congested = peers.filter { $0.lane.waiting > 0 }.compactMap(\.node)
         }
     }
 
-    private mutating func sendParts(to place: Int, at time: WallTime) {
+    private mutating func sendParts(to peerIndex: Int, at time: WallTime) {
         var messages: [[UInt8]] = []
-        swap(&messages, &peers[place].leaving)
-        let instance = peers[place].instance
+        swap(&messages, &peers[peerIndex].leaving)
+        let instance = peers[peerIndex].instance
         var small: [[UInt8]] = []
         var size = 0
         for message in messages {
@@ -212,8 +212,8 @@ extension RaftMessage {
     /// The receiver has to have had those before it, or asks for it again.
     fileprivate var keepsOrder: Bool {
         switch body {
-        case .append(let append): !append.entries.isEmpty
-        case .request, .piece: true
+        case .appendEntries(let append): !append.entries.isEmpty
+        case .request, .installSnapshot: true
         default: false
         }
     }

@@ -45,15 +45,15 @@ extension StrongReplica {
         guard let callers = asked.removeValue(forKey: number) else { return }
         let answers = (try? GroupRequest.answers(answer)) ?? []
         let time = clock.now(now)
-        for (place, caller) in callers.enumerated() {
+        for (offset, caller) in callers.enumerated() {
             // An empty answer is one that can't be right.
-            let answer = place < answers.count ? answers[place] : GroupAnswer(database: 0, replies: [])
+            let answer = offset < answers.count ? answers[offset] : GroupAnswer(database: 0, replies: [])
             server.answer(caller, answer, now: time)
         }
     }
 
     mutating func readable(_ ids: [UInt64], at now: Now) {
-        guard !isAstray else {
+        guard !hasDiverged else {
             lateReads += ids
             return
         }
@@ -65,16 +65,16 @@ extension StrongReplica {
     // MARK: The leader
 
     /// Runs a request on the keyspace, and proposes what came of it.
-    mutating func execute(_ tag: RaftTag, _ payload: [UInt8], at now: Now) {
+    mutating func execute(_ tag: RaftRequestID, _ payload: [UInt8], at now: Now) {
         // A leader no more, since: what it ran now nobody would hear of.
-        guard core?.isLeading == true else { return }
-        guard !isSaveWanted, !isImageWanted, !isAstray, waiting.isEmpty else {
+        guard core?.isLeader == true else { return }
+        guard !isSaveWanted, !isSnapshotWanted, !hasDiverged, waiting.isEmpty else {
             return waiting.append((tag, payload))
         }
         run(tag, payload, at: now)
     }
 
-    mutating func run(_ tag: RaftTag, _ payload: [UInt8], at now: Now) {
+    mutating func run(_ tag: RaftRequestID, _ payload: [UInt8], at now: Now) {
         let time = clock.now(now)
         clock.hear(time.wall, at: now)
         // The entry that this makes: who is served meanwhile has seen it.
@@ -96,13 +96,13 @@ extension StrongReplica {
         propose(tag, answers, at: time.wall)
     }
 
-    private mutating func propose(_ tag: RaftTag, _ answers: [GroupAnswer], at time: WallTime) {
+    private mutating func propose(_ tag: RaftRequestID, _ answers: [GroupAnswer], at time: WallTime) {
         noteSummaries(in: server.keyspace.mutations, at: position)
         let changes = GroupChanges(time: time, mutations: server.takeMutations()).encoded()
         var answer = GroupRequest.encoded(answers)
         guard changes.count + answer.count <= Limits.groupEntryBytesMaximum else {
             // It has happened here and nowhere else.
-            isAstray = true
+            hasDiverged = true
             let text =
                 "ERR the request changes, or answers, more than \(Limits.groupEntryBytesMaximum) bytes at once: "
                 + "ask for less at once, in several requests"
@@ -128,7 +128,7 @@ extension StrongReplica {
     }
 
     mutating func nextEnd(at now: Now) -> MonotonicTime? {
-        guard core?.isLeading == true, endsKeys == nil, let end = server.keyspace.nextExpiry else {
+        guard core?.isLeader == true, endsKeys == nil, let end = server.keyspace.nextExpiry else {
             return nil
         }
         // A key is gone in the millisecond after its last.
@@ -151,7 +151,7 @@ extension RaftCore {
     func keys(changedBehind index: UInt64) -> Set<ByteString>? {
         guard term(at: index) != nil || index == 0 else { return nil }
         var keys: Set<ByteString> = []
-        for entry in entries(behind: index) {
+        for entry in entries(after: index) {
             guard case .changes(_, let bytes, _) = entry.content, !bytes.isEmpty else { continue }
             guard let changes = try? GroupChanges(encoded: bytes) else { return nil }
             for mutation in changes.mutations where !mutation.isOfConsumerGroup {

@@ -2,7 +2,7 @@
 // which can't read them.
 //
 // The leader writes them only where every member has said that it reads them. A replica that joins later and doesn't
-// gets an image in the place of the log up to the last such entry.
+// gets a snapshot in place of the log up to the last such entry.
 import Primitives
 
 struct SummaryFacts {
@@ -31,9 +31,9 @@ extension StrongReplica {
     }
 
     /// Whether a message has entries that its receiver may not be able to read. If so, the log is cut behind them as soon
-    /// as a snapshot allows it, and the receiver is sent an image.
+    /// as a snapshot allows it, and the receiver is sent a snapshot.
     mutating func withholds(_ message: RaftMessage, from node: RaftNodeID) -> Bool {
-        guard case .append(let append) = message.body, !append.entries.isEmpty,
+        guard case .appendEntries(let append) = message.body, !append.entries.isEmpty,
             append.previous.index < summaries.last, !summaries.readers.contains(node),
             peers.contains(where: { $0.node == node })
         else { return false }

@@ -17,7 +17,7 @@
 //   may have run what the others never hear of: where its log is cut below `position` the keyspace is read again from
 //   the disk (`reopen`), while this replica says nothing.
 //
-//   **Images**, for the own disk and for others, hold what is committed and nothing else. So a leader lets requests
+//   **Snapshots**, for the own disk and for others, hold what is committed and nothing else. So a leader lets requests
 //   wait for a moment until it isn't ahead any more.
 
 import Primitives
@@ -57,8 +57,9 @@ package struct StrongReplica {
             self.seed = seed
             self.segmentBytes = segmentBytes
             core = RaftConfiguration(
-                id: StrongReplica.node(named: name), heartbeat: .milliseconds(200), election: .seconds(1),
-                votersMaximum: voters, batchBytes: Limits.groupBatchBytes, sparing: Limits.groupSparingSpan)
+                id: StrongReplica.node(named: name), heartbeatInterval: .milliseconds(200),
+                electionTimeout: .seconds(1),
+                votersMaximum: voters, batchBytes: Limits.groupBatchBytes, deferral: Limits.groupSparingSpan)
         }
     }
 
@@ -90,23 +91,23 @@ package struct StrongReplica {
     var reading: [UInt64: [ClientID]] = [:]
     var lastRead: UInt64 = 0
     /// Requests that the leader runs once it isn't ahead any more.
-    var waiting: [(RaftTag, [UInt8])] = []
+    var waiting: [(RaftRequestID, [UInt8])] = []
     /// The request that ends keys is on its way.
     var endsKeys: UInt64?
     /// Replicas that are about to end, as the leader knows it.
     var leavers: [RaftNodeID] = []
     /// How often other replicas were started, as they have said.
-    var lives: [RaftNodeID: UInt64] = [:]
+    var incarnations: [RaftNodeID: UInt64] = [:]
     /// Those that last greeted as release 0.1.0.
     var older: [RaftNodeID] = []
     /// The keyspace events that the others know this replica to publish.
     var greetedEvents: KeyEventClasses = []
-    var installing: RaftImage?
+    var installing: RaftSnapshot?
     var summaries = SummaryFacts()
     var isSaveWanted = false
-    var isImageWanted = false
+    var isSnapshotWanted = false
     /// The log has been cut below what the keyspace has.
-    var isAstray = false
+    var hasDiverged = false
     /// Another replica was asked to lead meanwhile.
     var isReplaced = false
     /// That log has come to its end; and what the disk still has to do, of any log.
@@ -234,13 +235,13 @@ package struct StrongReplica {
         while isGoing, isServing {
             core?.flush(at: now.monotonic)
             leavePulse(at: now)
-            let given = core?.take() ?? []
+            let given = core?.takeEffects() ?? []
             for effect in given { carryOut(effect, at: now) }
-            server.committed = core?.commit ?? 0
+            server.committed = core?.commitIndex ?? 0
             isGoing = !given.isEmpty
-            if isAstray, mayReopen(at: now) { return reopen(at: now) }
+            if hasDiverged, mayReopen(at: now) { return reopen(at: now) }
             storing(at: now) { storage, found in storage.flush(at: now.monotonic, &found) }
-            if makeImages(at: now) { isGoing = true }
+            if makeSnapshots(at: now) { isGoing = true }
         }
     }
 }

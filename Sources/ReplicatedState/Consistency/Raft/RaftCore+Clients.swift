@@ -12,8 +12,8 @@ struct RaftRequests: Sendable {
     var last: UInt64 = 0
     var retryAt: MonotonicTime?
 
-    mutating func forgetSending() {
-        for place in list.indices { list[place].isSent = false }
+    mutating func markUnsent() {
+        for offset in list.indices { list[offset].isSent = false }
         retryAt = nil
     }
 }
@@ -43,7 +43,7 @@ struct RaftReads: Sendable {
     }
 
     /// Attempts without an answer begin again, under new numbers.
-    mutating func forgetSending(at now: MonotonicTime) {
+    mutating func markUnsent(at now: MonotonicTime) {
         waiting = attempts.filter { $0.index == nil }.flatMap(\.ids) + waiting
         attempts.removeAll { $0.index == nil }
     }
@@ -59,17 +59,18 @@ extension RaftCore {
         return requests.last
     }
 
-    /// Nobody waits for it any more. It may run all the same.
+    /// Stops retrying a request. It may still run.
     package mutating func abandon(_ number: UInt64) { requests.list.removeAll { $0.number == number } }
 
-    func tag(of request: RaftRequests.Request) -> RaftTag {
+    func requestID(of request: RaftRequests.Request) -> RaftRequestID {
         let first = requests.list.first?.number ?? request.number
-        return RaftTag(node: id, life: promise.life, number: request.number, settled: first - 1)
+        return RaftRequestID(
+            node: id, incarnation: hardState.incarnation, number: request.number, settled: first - 1)
     }
 
     mutating func finish(_ number: UInt64, _ answer: [UInt8]) {
-        guard let place = requests.list.firstIndex(where: { $0.number == number }) else { return }
-        requests.list.remove(at: place)
+        guard let offset = requests.list.firstIndex(where: { $0.number == number }) else { return }
+        requests.list.remove(at: offset)
         if requests.list.isEmpty { requests.retryAt = nil }
         emit(.answered(number: number, answer))
     }
@@ -77,40 +78,43 @@ extension RaftCore {
     mutating func sendRequests(at now: MonotonicTime) {
         guard let leader, requests.list.contains(where: { !$0.isSent }) else { return }
         var bytes = 0
-        for place in requests.list.indices where !requests.list[place].isSent {
-            requests.list[place].isSent = true
-            let request = requests.list[place]
+        for offset in requests.list.indices where !requests.list[offset].isSent {
+            requests.list[offset].isSent = true
+            let request = requests.list[offset]
             bytes += request.payload.count
             if leader == id {
-                run(tag(of: request), request.payload)
+                run(requestID(of: request), request.payload)
             } else {
-                send(.request(tag(of: request), request.payload), to: leader, after: promisedAt)
+                send(.request(requestID(of: request), request.payload), to: leader, after: hardStateRecord)
             }
         }
-        // What is large takes its time on the way, and so does the entry that it becomes.
-        let beats = UInt64(bytes / Limits.raftBytesOfBeat)
-        if requests.retryAt == nil || beats > 0 {
-            requests.retryAt = now + configuration.election + configuration.heartbeat * (2 * beats)
+        // A large request takes time to send, and so does the entry that it becomes.
+        let heartbeats = UInt64(bytes / Limits.raftBytesPerHeartbeat)
+        if requests.retryAt == nil || heartbeats > 0 {
+            requests.retryAt =
+                now + configuration.electionTimeout + configuration.heartbeatInterval * (2 * heartbeats)
         }
     }
 
     // MARK: Requests at the leader
 
-    mutating func run(_ tag: RaftTag, _ payload: [UInt8]) {
-        guard let leading, leading.successor == nil,
-            leading.uncommittedBytes < Limits.raftUncommittedBytesMaximum,
-            log.members.all.contains(tag.node)
+    mutating func run(_ requestID: RaftRequestID, _ payload: [UInt8]) {
+        guard let leaderState, leaderState.transfer == nil,
+            leaderState.uncommittedBytes < Limits.raftUncommittedBytesMaximum,
+            log.members.all.contains(requestID.node)
         else { return }
-        guard leading.sessions.standing(of: tag) == .next || mutant == .runsTwice else { return }
-        self.leading?.sessions.add(tag, answer: [])
-        emit(.execute(tag, payload))
+        guard leaderState.sessions.status(of: requestID) == .next || mutant == .runsTwice else { return }
+        self.leaderState?.sessions.add(requestID, answer: [])
+        emit(.execute(requestID, payload))
     }
 
-    /// What a request changed, and what it is answered.
-    package mutating func propose(_ tag: RaftTag, changes: [UInt8], answer: [UInt8]) {
-        guard leading != nil else { return }
-        append(.changes(tag, changes, answer: answer))
-        if let place = leading?.place(of: tag.node) { leading?.peers[place].requested = log.last.index }
+    /// Appends an entry with a request's changes and its answer.
+    package mutating func propose(_ requestID: RaftRequestID, changes: [UInt8], answer: [UInt8]) {
+        guard leaderState != nil else { return }
+        append(.changes(requestID, changes, answer: answer))
+        if let peerIndex = leaderState?.peerIndex(of: requestID.node) {
+            leaderState?.peers[peerIndex].requested = log.last.index
+        }
     }
 
     // MARK: Reads of the own clients
@@ -120,68 +124,69 @@ extension RaftCore {
 
     mutating func sendReads(at now: MonotonicTime) {
         if let leader, !reads.waiting.isEmpty {
-            let context = reads.begin(until: now + configuration.election, isNew: mutant != .reusesContext)
+            let context = reads.begin(
+                until: now + configuration.electionTimeout, isNew: mutant != .reusesContext)
             if leader == id {
-                take(readAsked: context, from: id)
+                handle(readIndex: context, from: id)
             } else {
-                send(.readAsked(context), to: leader)
+                send(.readIndex(context), to: leader)
             }
         }
         startReads()
     }
 
-    mutating func take(read context: UInt64, index: UInt64) {
-        guard let place = reads.attempts.firstIndex(where: { $0.context == context }) else { return }
-        reads.attempts[place].index = index
+    mutating func handle(read context: UInt64, index: UInt64) {
+        guard let offset = reads.attempts.firstIndex(where: { $0.context == context }) else { return }
+        reads.attempts[offset].index = index
         releaseReads()
     }
 
     mutating func releaseReads() {
-        let due = reads.attempts.filter { $0.index.map { $0 <= commit } ?? false }
+        let due = reads.attempts.filter { $0.index.map { $0 <= commitIndex } ?? false }
         guard !due.isEmpty else { return }
-        reads.attempts.removeAll { $0.index.map { $0 <= commit } ?? false }
+        reads.attempts.removeAll { $0.index.map { $0 <= commitIndex } ?? false }
         emit(.readable(due.flatMap(\.ids)))
     }
 
     // MARK: Reads at the leader
 
-    mutating func take(readAsked context: UInt64, from: RaftNodeID) {
-        leading?.reads.append(.init(from: from, context: context))
+    mutating func handle(readIndex context: UInt64, from: RaftNodeID) {
+        leaderState?.reads.append(.init(from: from, context: context))
     }
 
-    /// Those that have come meanwhile share one round, which begins after them.
+    /// Pending reads share one round, which begins after them.
     private mutating func startReads() {
-        guard var leading, leading.reads.contains(where: { $0.index == nil }),
-            commit >= leading.first || mutant == .readsBeforeStart
+        guard var leaderState, leaderState.reads.contains(where: { $0.index == nil }),
+            commitIndex >= leaderState.first || mutant == .readsBeforeStart
         else { return }
         var isRoundNew = mutant == .reusesRound
-        for place in leading.reads.indices where leading.reads[place].index == nil {
-            let from = leading.reads[place].from
-            leading.reads[place].index = commit
-            if let peer = leading.place(of: from) { leading.peers[peer].awaited = commit }
-            // Who asks has elected nobody else: the two may be enough.
-            if decides(by: { $0 == id || $0 == from ? 1 : 0 }) == 1 { continue }
-            if !isRoundNew { leading.round += 1 }
+        for offset in leaderState.reads.indices where leaderState.reads[offset].index == nil {
+            let from = leaderState.reads[offset].from
+            leaderState.reads[offset].index = commitIndex
+            if let peer = leaderState.peerIndex(of: from) { leaderState.peers[peer].awaited = commitIndex }
+            // The asking follower has elected nobody else, so it and the leader may be a quorum.
+            if quorumValue(by: { $0 == id || $0 == from ? 1 : 0 }) == 1 { continue }
+            if !isRoundNew { leaderState.round += 1 }
             isRoundNew = true
-            leading.reads[place].round = leading.round
+            leaderState.reads[offset].round = leaderState.round
         }
-        self.leading = leading
+        self.leaderState = leaderState
     }
 
     mutating func confirmReads() {
-        guard let leading, leading.reads.contains(where: { $0.index != nil }) else { return }
-        let agreed = decides { id in id == self.id ? .max : leading.peer(id)?.round ?? 0 }
+        guard let leaderState, leaderState.reads.contains(where: { $0.index != nil }) else { return }
+        let agreed = quorumValue { id in id == self.id ? .max : leaderState.peer(id)?.round ?? 0 }
         let isAlone = mutant == .readsAlone
-        let isSure = { (read: RaftLeadership.Read) -> Bool in
+        let isSure = { (read: RaftLeaderState.Read) -> Bool in
             read.index != nil && (read.round <= agreed || isAlone)
         }
-        self.leading?.reads.removeAll(where: isSure)
-        for read in leading.reads where isSure(read) {
+        self.leaderState?.reads.removeAll(where: isSure)
+        for read in leaderState.reads where isSure(read) {
             guard let index = read.index else { continue }
             if read.from == id {
-                take(read: read.context, index: index)
+                handle(read: read.context, index: index)
             } else {
-                send(.readAnswered(read.context, index: index), to: read.from)
+                send(.readIndexReply(read.context, index: index), to: read.from)
             }
         }
     }

@@ -1,181 +1,192 @@
 import Primitives
 
-/// An election, or the trial before it.
-struct RaftCandidacy: Sendable {
-    var isTrial: Bool
+/// An election, or the pre-vote before it.
+struct RaftCandidateState: Sendable {
+    var isPreVote: Bool
     var votes: [RaftNodeID] = []
 }
 
 extension RaftCore {
-    var canStand: Bool {
-        !configuration.isWitness && installing == nil && log.members.holdsVoter(id)
+    var canStartElection: Bool {
+        !configuration.isWitness && installing == nil && log.members.isVoter(id)
     }
 
-    func hearsLeader(at now: MonotonicTime) -> Bool {
-        if mutant == .standsAtOnce { return false }
-        if leading != nil { return true }
+    func hasCurrentLeader(at now: MonotonicTime) -> Bool {
+        if mutant == .skipsPreVote { return false }
+        if leaderState != nil { return true }
         guard leader != nil, let heardAt else { return false }
-        return now < heardAt + configuration.election
+        return now < heardAt + configuration.electionTimeout
     }
 
-    mutating func follow(_ leader: RaftNodeID?, term: UInt64, at now: MonotonicTime) {
-        if term > promise.term {
-            promise.term = term
-            promise.vote = nil
-            keepPromise()
+    mutating func becomeFollower(_ leader: RaftNodeID?, term: UInt64, at now: MonotonicTime) {
+        if term > hardState.currentTerm {
+            hardState.currentTerm = term
+            hardState.votedFor = nil
+            persistHardState()
         }
         candidacy = nil
-        let hasLed = leading != nil
-        if hasLed {
-            leading = nil
-            awaitElection(at: now)
+        let wasLeader = leaderState != nil
+        if wasLeader {
+            leaderState = nil
+            resetElectionTimer(at: now)
         }
-        guard hasLed || leader != self.leader else { return }
+        guard wasLeader || leader != self.leader else { return }
         self.leader = leader
-        requests.forgetSending()
-        reads.forgetSending(at: now)
-        emit(.follows(leader))
+        requests.markUnsent()
+        reads.markUnsent(at: now)
+        emit(.becameFollower(leader))
     }
 
-    /// The sender leads this term. False: that can't be.
-    mutating func hear(_ from: RaftNodeID, at now: MonotonicTime) -> Bool {
-        guard leading == nil, leader == nil || leader == from else {
-            emit(.fault("two leaders in term \(promise.term)"))
+    /// Accepts the sender as this term's leader. False: the term has another leader.
+    mutating func acceptLeader(_ from: RaftNodeID, at now: MonotonicTime) -> Bool {
+        guard leaderState == nil, leader == nil || leader == from else {
+            emit(.fault("two leaders in term \(hardState.currentTerm)"))
             return false
         }
-        follow(from, term: promise.term, at: now)
+        becomeFollower(from, term: hardState.currentTerm, at: now)
         heardAt = now
-        isOrphaned = false
-        awaitElection(at: now)
+        isLeaderless = false
+        resetElectionTimer(at: now)
         return true
     }
 
-    /// The way to another replica has broken off, and its process may be gone.
-    package mutating func lost(_ id: RaftNodeID, at now: MonotonicTime) {
-        if !gone.contains(id) { gone.append(id) }
-        guard leading == nil, leader == id else { return }
-        (heardAt, isOrphaned) = (nil, true)
-        awaitElection(at: now)
+    /// The link to another replica is down, and its process may be gone.
+    package mutating func peerDisconnected(_ id: RaftNodeID, at now: MonotonicTime) {
+        if !disconnected.contains(id) { disconnected.append(id) }
+        guard leaderState == nil, leader == id else { return }
+        (heardAt, isLeaderless) = (nil, true)
+        resetElectionTimer(at: now)
     }
 
-    /// There is a way to another replica, on which nothing of what was sent before is.
-    package mutating func met(_ id: RaftNodeID, at now: MonotonicTime) {
-        gone.removeAll { $0 == id }
+    /// A new link to another replica is up. Messages on the former link may be lost.
+    package mutating func peerConnected(_ id: RaftNodeID, at now: MonotonicTime) {
+        disconnected.removeAll { $0 == id }
         if leader == id { retry(at: now) }
-        if let place = leading?.place(of: id) {
-            leading?.peers[place].isAsked = false
-            if let match = leading?.peers[place].match, case .streaming = leading?.peers[place].mode {
-                leading?.peers[place].probe(from: match + 1)
+        if let peerIndex = leaderState?.peerIndex(of: id) {
+            leaderState?.peers[peerIndex].isAwaitingReply = false
+            if let match = leaderState?.peers[peerIndex].matchIndex,
+                case .streaming = leaderState?.peers[peerIndex].mode
+            {
+                leaderState?.peers[peerIndex].probe(from: match + 1)
             }
         }
     }
 
     /// Asks the leader again for all that it hasn't answered.
     package mutating func retry(at now: MonotonicTime) {
-        requests.forgetSending()
-        reads.forgetSending(at: now)
+        requests.markUnsent()
+        reads.markUnsent(at: now)
     }
 
     /// Joins a group, where this replica belongs to none yet.
     package mutating func join(_ group: UInt64) {
-        guard promise.group == 0 else { return }
-        promise.group = group
-        keepPromise()
+        guard hardState.group == 0 else { return }
+        hardState.group = group
+        persistHardState()
     }
 
-    mutating func stand(isTrial: Bool, isWanted: Bool, at now: MonotonicTime) {
-        follow(nil, term: promise.term, at: now)
-        // Candidates that are in each other's way have to part.
-        if !isTrial { isOrphaned = false }
-        awaitElection(at: now)
-        candidacy = RaftCandidacy(isTrial: isTrial)
-        if !isTrial {
-            promise.term += 1
-            promise.vote = id
-            keepPromise()
+    mutating func startElection(isPreVote: Bool, isLeadershipTransfer: Bool, at now: MonotonicTime) {
+        becomeFollower(nil, term: hardState.currentTerm, at: now)
+        // The full range of timeouts resolves a split vote.
+        if !isPreVote { isLeaderless = false }
+        resetElectionTimer(at: now)
+        candidacy = RaftCandidateState(isPreVote: isPreVote)
+        if !isPreVote {
+            hardState.currentTerm += 1
+            hardState.votedFor = id
+            persistHardState()
         }
-        let ask = RaftMessage.Ask(last: log.last, isTrial: isTrial, isWanted: isWanted)
+        let request = RaftMessage.RequestVote(
+            last: log.last, isPreVote: isPreVote, isLeadershipTransfer: isLeadershipTransfer)
         let members = log.members
         for other in members.all where other != id && !members.learners.contains(other) {
-            send(.ask(ask), to: other, after: isTrial ? 0 : written)
+            send(.requestVote(request), to: other, after: isPreVote ? 0 : written)
         }
-        if isTrial { count(voteOf: id, at: now) } else { holdOwnVote(at: now) }
+        if isPreVote { count(voteOf: id, at: now) } else { holdOwnVote(at: now) }
     }
 
-    mutating func answer(_ ask: RaftMessage.Ask, from: RaftNodeID, at now: MonotonicTime) {
-        let isCurrent = ask.last >= log.last || mutant == .votesForStale
+    mutating func handle(_ request: RaftMessage.RequestVote, from: RaftNodeID, at now: MonotonicTime) {
+        let isCurrent = request.last >= log.last || mutant == .votesForStale
         var isGranted = isCurrent
-        if ask.isTrial {
-            isGranted = isCurrent && !hearsLeader(at: now)
-        } else if isCurrent, promise.vote != from {
-            isGranted = promise.vote == nil && leader == nil
+        if request.isPreVote {
+            isGranted = isCurrent && !hasCurrentLeader(at: now)
+        } else if isCurrent, hardState.votedFor != from {
+            isGranted = hardState.votedFor == nil && leader == nil
             if isGranted {
-                promise.vote = from
-                keepPromise()
-                awaitElection(at: now)
+                hardState.votedFor = from
+                persistHardState()
+                resetElectionTimer(at: now)
             }
         }
-        send(.vote(.init(isTrial: ask.isTrial, isGranted: isGranted)), to: from, after: promisedAt)
+        send(
+            .requestVoteReply(.init(isPreVote: request.isPreVote, isGranted: isGranted)), to: from,
+            after: hardStateRecord)
     }
 
     mutating func count(voteOf voter: RaftNodeID, at now: MonotonicTime) {
         guard var candidacy, !candidacy.votes.contains(voter) else { return }
         candidacy.votes.append(voter)
         self.candidacy = candidacy
-        guard decides(by: { candidacy.votes.contains($0) ? 1 : 0 }) == 1 else { return }
-        if candidacy.isTrial { stand(isTrial: false, isWanted: false, at: now) } else { lead(at: now) }
+        guard quorumValue(by: { candidacy.votes.contains($0) ? 1 : 0 }) == 1 else { return }
+        if candidacy.isPreVote {
+            startElection(isPreVote: false, isLeadershipTransfer: false, at: now)
+        } else {
+            becomeLeader(at: now)
+        }
     }
 
     /// The highest value that a majority of those who elect has reached.
-    func decides(by value: (RaftNodeID) -> UInt64) -> UInt64 {
+    func quorumValue(by value: (RaftNodeID) -> UInt64) -> UInt64 {
         var members = log.members
         if mutant == .ignoresOutgoing { members.outgoing = [] }
-        return members.agreedByElectors(value)
+        return members.electionQuorumValue(value)
     }
 
-    private mutating func lead(at now: MonotonicTime) {
+    private mutating func becomeLeader(at now: MonotonicTime) {
         candidacy = nil
         leader = id
-        var leadership = RaftLeadership(first: log.last.index + 1, sessions: sessions, beatAt: now)
+        var state = RaftLeaderState(first: log.last.index + 1, sessions: sessions, heartbeatAt: now)
         for entry in uncommitted {
-            leadership.uncommittedBytes += entry.bytes
-            if case .changes(let tag, _, _) = entry.content { leadership.sessions.add(tag, answer: []) }
+            state.uncommittedBytes += entry.bytes
+            if case .changes(let requestID, _, _) = entry.content {
+                state.sessions.add(requestID, answer: [])
+            }
         }
-        leading = leadership
-        requests.forgetSending()
-        reads.forgetSending(at: now)
-        append(.start)
+        leaderState = state
+        requests.markUnsent()
+        reads.markUnsent(at: now)
+        append(.noOp)
         adjustPeers(at: now)
-        emit(.leads(term: promise.term))
+        emit(.becameLeader(term: hardState.currentTerm))
     }
 
     // MARK: The end of a leadership
 
     /// A majority that can't answer may have elected another.
-    mutating func hasMajority(at now: MonotonicTime) -> Bool {
-        guard let leading, mutant != .leadsForever else { return true }
-        let heard = decides { id in
-            id == self.id ? now.nanoseconds : leading.peer(id)?.heardAt.nanoseconds ?? 0
+    mutating func checkQuorum(at now: MonotonicTime) -> Bool {
+        guard let leaderState, mutant != .leadsForever else { return true }
+        let heard = quorumValue { id in
+            id == self.id ? now.nanoseconds : leaderState.peer(id)?.heardAt.nanoseconds ?? 0
         }
-        return now < MonotonicTime(nanoseconds: heard) + configuration.election * 2
+        return now < MonotonicTime(nanoseconds: heard) + configuration.electionTimeout * 2
     }
 
-    /// Gives the leadership to the replica that has the most, before an orderly end. Requests wait meanwhile.
-    package mutating func handOver(at now: MonotonicTime) {
-        guard let leading, leading.successor == nil else { return }
+    /// Transfers the leadership to the most up-to-date voter, before a shutdown. Requests wait meanwhile.
+    package mutating func transferLeadership(at now: MonotonicTime) {
+        guard let leaderState, leaderState.transfer == nil else { return }
         let members = log.members
-        let heirs = leading.peers.filter { members.voters.contains($0.id) }
-        guard let best = heirs.max(by: { ($0.match, $1.id) < ($1.match, $0.id) }) else { return }
-        self.leading?.successor = (best.id, now + configuration.election * 2, false)
+        let voters = leaderState.peers.filter { members.voters.contains($0.id) }
+        guard let best = voters.max(by: { ($0.matchIndex, $1.id) < ($1.matchIndex, $0.id) }) else { return }
+        self.leaderState?.transfer = (best.id, now + configuration.electionTimeout * 2, false)
     }
 
-    mutating func pushSuccessor(at now: MonotonicTime) {
-        guard let (heir, until, isTold) = leading?.successor else { return }
+    mutating func continueLeadershipTransfer(at now: MonotonicTime) {
+        guard let (target, until, isTimeoutNowSent) = leaderState?.transfer else { return }
         if until <= now {
-            leading?.successor = nil
-        } else if !isTold, leading?.peer(heir)?.match == log.last.index {
-            leading?.successor?.isTold = true
-            send(.takeOver, to: heir)
+            leaderState?.transfer = nil
+        } else if !isTimeoutNowSent, leaderState?.peer(target)?.matchIndex == log.last.index {
+            leaderState?.transfer?.isTimeoutNowSent = true
+            send(.timeoutNow, to: target)
         }
     }
 }

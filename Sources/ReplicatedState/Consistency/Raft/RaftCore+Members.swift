@@ -2,9 +2,9 @@ import Primitives
 
 extension RaftCore {
     /// A change may begin: the last one is complete, and the commit index is the group's.
-    private var isSettled: Bool {
-        guard let leading else { return false }
-        return commit >= leading.first && log.membersIndex <= commit && !log.members.isJoint
+    private var canChangeMembership: Bool {
+        guard let leaderState else { return false }
+        return commitIndex >= leaderState.first && log.membersIndex <= commitIndex && !log.members.isJoint
     }
 
     /// Changes who belongs to the group, in two steps. Beside a witness learners alone change.
@@ -14,7 +14,7 @@ extension RaftCore {
         voters: [RaftNodeID], learners: [RaftNodeID], at now: MonotonicTime
     ) -> Bool {
         let members = log.members
-        guard isSettled, !voters.isEmpty, members.witness == nil || voters == members.voters else {
+        guard canChangeMembership, !voters.isEmpty, members.witness == nil || voters == members.voters else {
             return false
         }
         var next = RaftMembership(
@@ -31,7 +31,8 @@ extension RaftCore {
     /// - Returns: false where it can't begin now.
     package mutating func change(witness: RaftNodeID?, at now: MonotonicTime) -> Bool {
         var members = log.members
-        guard isSettled, members.voters.count == 2, (members.witness == nil) != (witness == nil) else {
+        guard canChangeMembership, members.voters.count == 2, (members.witness == nil) != (witness == nil)
+        else {
             return false
         }
         members.witness = witness
@@ -41,12 +42,14 @@ extension RaftCore {
         return true
     }
 
-    /// It may be here for a moment only.
-    package mutating func holdBack(_ id: RaftNodeID, until time: MonotonicTime) { guests[id] = time }
+    /// Keeps a learner from voting until `time`, since it may leave soon.
+    package mutating func holdBack(_ id: RaftNodeID, until time: MonotonicTime) { learnersUntil[id] = time }
 
     /// The last step of a change, once its first is committed.
-    mutating func finishMembers() {
-        guard let leading, commit >= leading.first, log.membersIndex <= commit else { return }
+    mutating func leaveJointConsensus() {
+        guard let leaderState, commitIndex >= leaderState.first, log.membersIndex <= commitIndex else {
+            return
+        }
         var members = log.members
         if members.isJoint {
             members.outgoing = []
@@ -55,19 +58,20 @@ extension RaftCore {
     }
 
     /// Learners that have caught up become voters; of two replicas with a witness, one that is silent is out.
-    mutating func considerMembers(at now: MonotonicTime) {
-        guard let leading else { return }
+    mutating func reviewMembership(at now: MonotonicTime) {
+        guard let leaderState else { return }
         var members = log.members
-        if !members.holdsVoter(id), log.membersIndex <= commit {
-            return follow(nil, term: promise.term, at: now)
+        if !members.isVoter(id), log.membersIndex <= commitIndex {
+            return becomeFollower(nil, term: hardState.currentTerm, at: now)
         }
-        let (patience, gone) = (configuration.election * 2, gone)
+        let (timeout, gone) = (configuration.electionTimeout * 2, disconnected)
         let present = { (id: RaftNodeID) -> Bool in
-            leading.peer(id).map { !gone.contains(id) && now < $0.heardAt + patience } ?? false
+            leaderState.peer(id).map { !gone.contains(id) && now < $0.heardAt + timeout } ?? false
         }
         // The witness has to be there, or nobody could commit anything any more.
-        let witness = members.witness.flatMap { leading.peer($0) }
-        if let witness, now < witness.heardAt + configuration.heartbeat * 3, members.voters.count == 2,
+        let witness = members.witness.flatMap { leaderState.peer($0) }
+        if let witness, now < witness.heardAt + configuration.heartbeatInterval * 3,
+            members.voters.count == 2,
             let silent = members.voters.first(where: { $0 != id && !present($0) })
         {
             members.voters = [id]
@@ -75,20 +79,22 @@ extension RaftCore {
             append(.members(members))
             return adjustPeers(at: now)
         }
-        guard isSettled else { return }
+        guard canChangeMembership else { return }
         if let witness, witness.heardAt + configuration.replacement <= now, change(witness: nil, at: now) {
             return
         }
         // Those that left are told of it, if they can be.
         let (all, index) = (members.all, log.membersIndex)
-        self.leading?.peers.removeAll { !all.contains($0.id) && ($0.match >= index || !present($0.id)) }
+        self.leaderState?.peers.removeAll {
+            !all.contains($0.id) && ($0.matchIndex >= index || !present($0.id))
+        }
         let ready = members.learners.filter {
-            (leading.peer($0)?.match ?? 0) + 8 >= log.last.index && present($0)
-                && guests[$0].map { $0 <= now } ?? true
+            (leaderState.peer($0)?.matchIndex ?? 0) + 8 >= log.last.index && present($0)
+                && learnersUntil[$0].map { $0 <= now } ?? true
         }
         let silent = members.voters.filter { voter in
             voter != id && members.witness == nil
-                && leading.peer(voter).map { $0.heardAt + configuration.replacement <= now } ?? false
+                && leaderState.peer(voter).map { $0.heardAt + configuration.replacement <= now } ?? false
         }
         let most = members.witness == nil ? configuration.votersMaximum : 2
         let room = max(0, most - members.voters.count)
@@ -104,11 +110,11 @@ extension RaftCore {
     }
 
     mutating func adjustPeers(at now: MonotonicTime) {
-        guard let leading else { return }
+        guard let leaderState else { return }
         let others = log.members.all.filter { $0 != id }
         let last = log.last.index
-        self.leading?.peers = others.map { other in
-            leading.peer(other) ?? RaftPeer(id: other, next: last, heardAt: now)
+        self.leaderState?.peers = others.map { other in
+            leaderState.peer(other) ?? RaftPeer(id: other, nextIndex: last, heardAt: now)
         }
     }
 }

@@ -4,16 +4,16 @@
 // Theory of operation
 //
 //   A state machine without I/O: messages, outcomes of the disk, requests and the time come in, effects go out. The
-//   owner hands in all that one turn brings, calls `flush`, and carries out what `take` gives, in order.
+//   owner hands in all that one turn brings, calls `flush`, and carries out what `takeEffects` gives, in order.
 //
 //   **The disk** answers late. Each record that is to be kept has a number, the log's own sequence. What may be
-//   said only once a record is durable (a vote, that entries are here, a candidacy) is `held` behind its number.
+//   said only once a record is durable (a vote, that entries are here, a candidacy) is `held` after its number.
 //   So what leaves this replica is what it would say if its disk took no time, only later; and all records of a
 //   turn, and of the time that a sync takes, share one sync. A leader sends entries before its own disk has them,
 //   and counts itself when it has.
 //
-//   **Elections.** Who hears no leader first asks whether others would vote (a trial, which changes no term), so a
-//   replica that was cut off disturbs nobody when it is back. Who hears a leader votes for nobody else, and a leader
+//   **Elections.** A follower without a leader first asks whether others would vote (a pre-vote, which changes no term), so a
+//   replica that was cut off disturbs nobody when it is back. A follower with a leader votes for nobody else, and a leader
 //   that a majority doesn't answer steps down.
 //
 //   **Entries** hold changes, never commands. The leader's owner runs a request at once on its own state
@@ -34,41 +34,41 @@ package struct RaftCore: Sendable {
     package let configuration: RaftConfiguration
     package var mutant = RaftMutant.none
 
-    package internal(set) var promise: RaftPromise
+    package internal(set) var hardState: HardState
     var log: RaftLog
     /// The last entry that is known to be committed; the owner was given all up to it.
-    package internal(set) var commit: UInt64
+    package internal(set) var commitIndex: UInt64
     var sessions: RaftSessions
     package internal(set) var leader: RaftNodeID?
     /// When the leader was last heard.
     var heardAt: MonotonicTime?
-    var electionAt: MonotonicTime
-    var candidacy: RaftCandidacy?
-    var leading: RaftLeadership?
-    var arriving: (image: RaftImageID, bytes: [UInt8])?
-    var installing: RaftImage?
+    var electionDeadline: MonotonicTime
+    var candidacy: RaftCandidateState?
+    var leaderState: RaftLeaderState?
+    var incomingSnapshot: (snapshot: RaftSnapshotID, bytes: [UInt8])?
+    var installing: RaftSnapshot?
     var requests: RaftRequests
     var reads: RaftReads
     /// Learners that aren't to vote before this.
-    var guests: [RaftNodeID: MonotonicTime] = [:]
-    /// The way to them has broken off.
-    var gone: [RaftNodeID] = []
-    /// The way to them is full: until it isn't any more they are sent no entries, and nothing twice. The owner says so.
-    package var crowded: [RaftNodeID] = []
+    var learnersUntil: [RaftNodeID: MonotonicTime] = [:]
+    /// Replicas whose link is down.
+    var disconnected: [RaftNodeID] = []
+    /// Replicas whose link is full, as the owner reports. They are sent no entries and no retries.
+    package var congested: [RaftNodeID] = []
     /// No leader has been heard yet, or the one that there was is known to be gone.
-    var isOrphaned = true
+    var isLeaderless = true
 
     /// The last record that was given to the disk, and the last that it has.
     private(set) var written: UInt64
     private(set) var durable: UInt64
-    /// The last record that holds a promise.
-    private(set) var promisedAt: UInt64
+    /// The last record that holds a hard state.
+    private(set) var hardStateRecord: UInt64
     /// The last entry that the disk has, and the records of those that it doesn't have yet.
-    private(set) var stored: UInt64
+    private(set) var durableIndex: UInt64
     private var storing: [(record: UInt64, index: UInt64)] = []
     private var held: [Held] = []
     private var effects: [RaftEffect] = []
-    private var dice: UInt64
+    private var randomState: UInt64
 
     private enum Held {
         case message(after: UInt64, to: RaftNodeID, RaftMessage)
@@ -82,54 +82,58 @@ package struct RaftCore: Sendable {
     }
 
     /// - Parameters:
-    ///   - memory: as the disk gave it; its image's state is the owner's to take.
+    ///   - persistentState: as the disk gave it; its snapshot's state is the owner's to take.
     ///   - records: the number of the log's last record.
-    ///   - members: those of a group that forms, where the memory is empty; else they are passed over.
+    ///   - members: those of a group that forms, where the persistent state is empty; else they are passed over.
     ///   - group: its name.
-    ///   - dice: anything that differs from replica to replica.
+    ///   - randomState: anything that differs from replica to replica.
     package init(
-        _ configuration: RaftConfiguration, memory: RaftMemory, records: UInt64,
-        forming members: RaftMembership? = nil, group: UInt64 = 0, at now: MonotonicTime, dice: UInt64
+        _ configuration: RaftConfiguration, persistentState: PersistentState, records: UInt64,
+        forming members: RaftMembership? = nil, group: UInt64 = 0, at now: MonotonicTime, randomState: UInt64
     ) {
         self.configuration = configuration
-        promise = memory.promise
-        log = RaftLog(base: memory.image.last, members: memory.image.members, entries: memory.entries)
-        commit = memory.image.last.index
-        sessions = memory.image.sessions
-        (written, durable, promisedAt) = (records, records, records)
-        stored = log.last.index
-        self.dice = dice
-        electionAt = now
+        hardState = persistentState.hardState
+        log = RaftLog(
+            base: persistentState.snapshot.lastIncluded, members: persistentState.snapshot.members,
+            entries: persistentState.entries)
+        commitIndex = persistentState.snapshot.lastIncluded.index
+        sessions = persistentState.snapshot.sessions
+        (written, durable, hardStateRecord) = (records, records, records)
+        durableIndex = log.last.index
+        self.randomState = randomState
+        electionDeadline = now
         requests = RaftRequests()
-        reads = RaftReads(next: dice)
+        reads = RaftReads(next: randomState)
         if let members, log.last.index == 0, log.members.all.isEmpty {
             log = RaftLog(base: RaftPosition(), members: members)
-            promise.group = group
+            hardState.group = group
             persist(.begin(RaftPosition(), members))
         }
-        promise.life += 1
-        keepPromise()
-        awaitElection(at: now)
-        // One that votes alone needn't wait for anybody.
-        if log.members.voters == [id], !log.members.isJoint, log.members.witness == nil { electionAt = now }
+        hardState.incarnation += 1
+        persistHardState()
+        resetElectionTimer(at: now)
+        // A sole voter needn't wait for anybody.
+        if log.members.voters == [id], !log.members.isJoint, log.members.witness == nil {
+            electionDeadline = now
+        }
     }
 
     package var id: RaftNodeID { configuration.id }
-    package var isLeading: Bool { leading != nil }
-    /// Another one is asked to lead.
-    package var isHandingOver: Bool { leading?.successor != nil }
+    package var isLeader: Bool { leaderState != nil }
+    /// Another replica is asked to become the leader.
+    package var isTransferringLeadership: Bool { leaderState?.transfer != nil }
     package var last: RaftPosition { log.last }
     package var members: RaftMembership { log.members }
-    /// All entries behind `index`.
-    package func entries(behind index: UInt64) -> [RaftEntry] {
+    /// All entries after `index`.
+    package func entries(after index: UInt64) -> [RaftEntry] {
         log.entries(from: max(index, log.base.index) + 1, bytes: .max)
     }
-    var uncommitted: [RaftEntry] { entries(behind: commit) }
+    var uncommitted: [RaftEntry] { entries(after: commitIndex) }
     package func term(at index: UInt64) -> UInt64? { log.term(at: index) }
     package func entry(at index: UInt64) -> RaftEntry? { log[index] }
 
-    /// What is to be done, in this order.
-    package mutating func take() -> [RaftEffect] {
+    /// Removes the pending effects, which the owner performs in order.
+    package mutating func takeEffects() -> [RaftEffect] {
         defer { effects = [] }
         return effects
     }
@@ -144,32 +148,32 @@ package struct RaftCore: Sendable {
         emit(.persist(record))
     }
 
-    mutating func keepPromise() {
-        if mutant == .forgetsVotes, promise.vote != nil { return }
-        persist(.promise(promise))
-        promisedAt = written
+    mutating func persistHardState() {
+        if mutant == .forgetsVotes, hardState.votedFor != nil { return }
+        persist(.hardState(hardState))
+        hardStateRecord = written
     }
 
-    /// Drops `index` and all behind it.
-    mutating func cut(from index: UInt64) {
-        log.cut(from: index)
-        emit(.dropped(from: index))
+    /// Drops `index` and all after it.
+    mutating func truncate(from index: UInt64) {
+        log.truncate(from: index)
+        emit(.truncated(from: index))
         storing.removeAll { $0.index >= index }
-        stored = min(stored, index - 1)
+        durableIndex = min(durableIndex, index - 1)
     }
 
-    /// The log begins anew, and what it stands for is on the disk.
-    mutating func begin(behind position: RaftPosition, _ members: RaftMembership) {
+    /// Empties the log. The state up to `position` is on the disk.
+    mutating func resetLog(after position: RaftPosition, _ members: RaftMembership) {
         log = RaftLog(base: position, members: members)
         storing = []
-        stored = position.index
+        durableIndex = position.index
     }
 
     package mutating func persisted(through record: UInt64, at now: MonotonicTime) {
         durable = max(durable, record)
         let kept = storing.firstIndex { $0.record > record } ?? storing.count
         if kept > 0 {
-            stored = storing[kept - 1].index
+            durableIndex = storing[kept - 1].index
             storing.removeFirst(kept)
         }
         let due = held.filter { $0.after <= durable }
@@ -177,17 +181,17 @@ package struct RaftCore: Sendable {
         for held in due {
             switch held {
             case .message(_, let to, let message): emit(.send(to: to, message))
-            case .ownVote(_, let term): if term == promise.term { count(voteOf: id, at: now) }
+            case .ownVote(_, let term): if term == hardState.currentTerm { count(voteOf: id, at: now) }
             }
         }
-        settle(at: now)
+        updateCommitIndex(at: now)
     }
 
     // MARK: Messages
 
     /// - Parameter record: has to be durable before it leaves.
     mutating func send(_ body: RaftMessage.Body, to: RaftNodeID, after record: UInt64 = 0) {
-        let message = RaftMessage(term: promise.term, body)
+        let message = RaftMessage(term: hardState.currentTerm, body)
         if record <= durable || mutant == .speaksBeforeDisk {
             emit(.send(to: to, message))
         } else {
@@ -197,44 +201,51 @@ package struct RaftCore: Sendable {
 
     mutating func holdOwnVote(at now: MonotonicTime) {
         guard written > durable else { return count(voteOf: id, at: now) }
-        held.append(.ownVote(after: written, term: promise.term))
+        held.append(.ownVote(after: written, term: hardState.currentTerm))
     }
 
     package mutating func receive(
         _ message: RaftMessage, from: RaftNodeID, at now: MonotonicTime
     ) {
-        if message.term > promise.term {
-            // Whoever hears a leader lets nobody disturb it.
-            if case .ask(let ask) = message.body, !ask.isWanted, hearsLeader(at: now) { return }
-            follow(nil, term: message.term, at: now)
+        if message.term > hardState.currentTerm {
+            // A replica with a current leader ignores disruptive candidates.
+            if case .requestVote(let request) = message.body, !request.isLeadershipTransfer,
+                hasCurrentLeader(at: now)
+            {
+                return
+            }
+            becomeFollower(nil, term: message.term, at: now)
         }
-        let isCurrent = message.term == promise.term
+        let isCurrent = message.term == hardState.currentTerm
         switch message.body {
-        case .readAsked(let context): take(readAsked: context, from: from)
-        case .readAnswered(let context, let index): take(read: context, index: index)
-        case .request(let tag, let payload): run(tag, payload)
-        case .ask, .append, .committed, .piece, .takeOver:
-            guard isCurrent else { return send(.term, to: from, after: promisedAt) }
-            takeCurrent(message.body, from: from, at: now)
-        case .term, .vote, .appended, .pieceTaken:
-            if isCurrent { takeCurrent(message.body, from: from, at: now) }
+        case .readIndex(let context): handle(readIndex: context, from: from)
+        case .readIndexReply(let context, let index): handle(read: context, index: index)
+        case .request(let requestID, let payload): run(requestID, payload)
+        case .requestVote, .appendEntries, .committed, .installSnapshot, .timeoutNow:
+            guard isCurrent else { return send(.term, to: from, after: hardStateRecord) }
+            handleInCurrentTerm(message.body, from: from, at: now)
+        case .term, .requestVoteReply, .appendEntriesReply, .installSnapshotReply:
+            if isCurrent { handleInCurrentTerm(message.body, from: from, at: now) }
         }
     }
 
-    private mutating func takeCurrent(
+    private mutating func handleInCurrentTerm(
         _ body: RaftMessage.Body, from: RaftNodeID, at now: MonotonicTime
     ) {
         switch body {
-        case .ask(let ask): answer(ask, from: from, at: now)
-        case .vote(let vote):
-            if vote.isGranted, vote.isTrial == candidacy?.isTrial { count(voteOf: from, at: now) }
-        case .append(let append): if hear(from, at: now) { take(append, from: from) }
-        case .appended(let appended): take(appended, from: from, at: now)
-        case .committed(let index): if hear(from, at: now), installing == nil { advance(to: index) }
-        case .piece(let piece): if hear(from, at: now) { take(piece, from: from) }
-        case .pieceTaken(let image, let offset): take(image, offset: offset, from: from, at: now)
-        case .takeOver: if canStand { stand(isTrial: false, isWanted: true, at: now) }
-        case .term, .readAsked, .readAnswered, .request: break
+        case .requestVote(let request): handle(request, from: from, at: now)
+        case .requestVoteReply(let vote):
+            if vote.isGranted, vote.isPreVote == candidacy?.isPreVote { count(voteOf: from, at: now) }
+        case .appendEntries(let append): if acceptLeader(from, at: now) { handle(append, from: from) }
+        case .appendEntriesReply(let reply): handle(reply, from: from, at: now)
+        case .committed(let index):
+            if acceptLeader(from, at: now), installing == nil { advanceCommitIndex(to: index) }
+        case .installSnapshot(let chunk): if acceptLeader(from, at: now) { handle(chunk, from: from) }
+        case .installSnapshotReply(let snapshot, let offset):
+            handle(snapshot, offset: offset, from: from, at: now)
+        case .timeoutNow:
+            if canStartElection { startElection(isPreVote: false, isLeadershipTransfer: true, at: now) }
+        case .term, .readIndex, .readIndexReply, .request: break
         }
     }
 
@@ -242,41 +253,44 @@ package struct RaftCore: Sendable {
 
     package var nextDeadline: MonotonicTime? {
         let own =
-            leading.map { .earlier($0.beatAt, .earlier($0.tellAt, $0.sparedUntil)) }
-            ?? (canStand ? electionAt : nil)
+            leaderState.map { .earlier($0.heartbeatAt, .earlier($0.commitNoticeAt, $0.deferredUntil)) }
+            ?? (canStartElection ? electionDeadline : nil)
         return .earlier(own, .earlier(requests.retryAt, reads.retryAt))
     }
 
     package mutating func handleDeadline(at now: MonotonicTime) {
-        if let beatAt = leading?.beatAt {
-            if let tellAt = leading?.tellAt, tellAt <= now { tellAll() }
-            if beatAt <= now { beat(at: now) }
-        } else if electionAt <= now, canStand {
-            stand(isTrial: mutant != .standsAtOnce, isWanted: false, at: now)
+        if let heartbeatAt = leaderState?.heartbeatAt {
+            if let commitNoticeAt = leaderState?.commitNoticeAt, commitNoticeAt <= now {
+                sendCommitIndexToAll()
+            }
+            if heartbeatAt <= now { sendHeartbeats(at: now) }
+        } else if electionDeadline <= now, canStartElection {
+            startElection(isPreVote: mutant != .skipsPreVote, isLeadershipTransfer: false, at: now)
         }
         if let retryAt = requests.retryAt, retryAt <= now {
-            if let leader, crowded.contains(leader) {
-                requests.retryAt = now + configuration.election
+            if let leader, congested.contains(leader) {
+                requests.retryAt = now + configuration.electionTimeout
             } else {
-                requests.forgetSending()
+                requests.markUnsent()
             }
         }
-        if let retryAt = reads.retryAt, retryAt <= now { reads.forgetSending(at: now) }
+        if let retryAt = reads.retryAt, retryAt <= now { reads.markUnsent(at: now) }
     }
 
-    /// From now on a leader is awaited for a while of its own length.
-    mutating func awaitElection(at now: MonotonicTime) {
-        dice = dice &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
-        let span = configuration.election.nanoseconds
-        let chance = (dice >> 33) % max(span, 1)
-        electionAt = now + MonotonicTime.Span(nanoseconds: isOrphaned ? chance / 4 : span + chance)
+    /// Starts a randomized election timeout.
+    mutating func resetElectionTimer(at now: MonotonicTime) {
+        randomState = randomState &* 6_364_136_223_846_793_005 &+ 1_442_695_040_888_963_407
+        let duration = configuration.electionTimeout.nanoseconds
+        let chance = (randomState >> 33) % max(duration, 1)
+        electionDeadline =
+            now + MonotonicTime.Span(nanoseconds: isLeaderless ? chance / 4 : duration + chance)
     }
 
-    /// Everything of this turn came in.
+    /// Sends the messages that the turn's inputs have caused.
     package mutating func flush(at now: MonotonicTime) {
         sendRequests(at: now)
         sendReads(at: now)
         replicate(at: now)
-        if leading != nil { settle(at: now) }
+        if leaderState != nil { updateCommitIndex(at: now) }
     }
 }

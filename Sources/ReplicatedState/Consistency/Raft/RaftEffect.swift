@@ -1,29 +1,29 @@
-/// What a replica's owner is to do.
+/// An action that `RaftCore` asks its owner to perform.
 package enum RaftEffect: Hashable, Sendable {
     /// Append this to the log; `persisted` says when it is durable.
     case persist(RaftRecord)
     case send(to: RaftNodeID, RaftMessage)
     /// Apply this to the committed state, unless it has run before. The indices have no gap.
     case committed(index: UInt64, RaftEntry, isRepeated: Bool)
-    /// These entries and all behind them are gone from the log; a replica that led may have applied some of them.
-    case dropped(from: UInt64)
+    /// These entries and all after them are gone from the log; a replica that led may have applied some of them.
+    case truncated(from: UInt64)
     /// This replica leads from now on: the state on which it runs requests is the committed one with all `entries`
-    /// behind it.
-    case leads(term: UInt64)
-    /// It doesn't lead; nil: nobody is known to.
-    case follows(RaftNodeID?)
-    /// Run this request, and call `propose` with its tag before anything else, whatever came of it.
-    case execute(RaftTag, [UInt8])
+    /// after it.
+    case becameLeader(term: UInt64)
+    /// This replica follows the given leader; nil: no leader is known.
+    case becameFollower(RaftNodeID?)
+    /// Run this request, and call `propose` with its ID before anything else, whatever came of it.
+    case execute(RaftRequestID, [UInt8])
     /// A request of `submit` is committed, with this answer.
     case answered(number: UInt64, [UInt8])
     /// These reads may run on the committed state now.
     case readable([UInt64])
-    /// `give` the committed state as bytes, for a replica that lags behind the log, once all other effects are
+    /// Call `provideSnapshot` with the committed state, for a replica that lags behind the log, once all other effects are
     /// carried out.
-    case imageWanted
-    /// Put this on the disk in the place of everything, take its state, and call `installed`.
-    case install(RaftImage)
-    /// Another replica has said what can't be. What it said is passed over.
+    case snapshotWanted
+    /// Put this on the disk in place of everything, take its state, and call `installed`.
+    case install(RaftSnapshot)
+    /// Another replica has violated the protocol. Its message is ignored.
     case fault(String)
 }
 
@@ -39,8 +39,8 @@ package enum RaftMutant: CaseIterable, Sendable {
     case speaksBeforeDisk
     /// The leader counts itself before its disk has an entry.
     case countsUnstored
-    /// Each message cuts the log behind its entries, also one that came late.
-    case cutsAlways
+    /// Each message truncates the log after its entries, also one that came late.
+    case truncatesAlways
     /// A follower says that all of its log matches.
     case matchesAll
     /// A follower commits what the leader has, whatever it has itself.
@@ -57,30 +57,30 @@ package enum RaftMutant: CaseIterable, Sendable {
     case readsBeforeStart
     /// A read is answered without asking whether another leads.
     case readsAlone
-    /// The new half of a joint membership decides alone.
+    /// The new half of a joint consensus decides alone.
     case ignoresOutgoing
-    /// One change of members skips the joint membership.
+    /// One change of members skips the joint consensus.
     case changesAtOnce
-    /// Members as they were before an image came.
+    /// Members as they were before a snapshot came.
     case keepsOldMembers
-    /// What a replica had behind an image, and otherwise than the leader, stays.
+    /// What a replica had after a snapshot, and otherwise than the leader, stays.
     case keepsConflict
-    /// A message that begins before the image counts as one that differs.
-    case cutsCompacted
-    /// An image takes the place of a log that has more.
+    /// A message that begins before the snapshot counts as one that differs.
+    case truncatesCompacted
+    /// A snapshot replaces a log that has more.
     case installsOlder
-    /// An image forgets which requests have run.
+    /// A snapshot forgets which requests have run.
     case dropsSessions
-    /// Each piece comes from an image of its own.
-    case renewsImages
+    /// Each chunk comes from a snapshot of its own.
+    case renewsSnapshots
     /// The witness counts while both replicas are in.
     case countsWitness
     /// The witness keeps no position.
     case forgetsMark
     /// A leader that nobody answers goes on.
     case leadsForever
-    /// No trial comes before an election, and no leader is protected.
-    case standsAtOnce
+    /// No pre-vote comes before an election, and no leader is protected.
+    case skipsPreVote
     /// A lost message isn't repeated.
     case neverRepeats
     /// Of two records for one index that with the later term counts, wherever it stands in the file.

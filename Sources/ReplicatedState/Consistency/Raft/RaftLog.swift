@@ -1,11 +1,11 @@
-/// The entries behind a snapshot, in memory, and the memberships that they set.
+/// The entries after a snapshot, in memory, and the memberships that they set.
 struct RaftLog {
     /// The last entry that the snapshot includes.
     private(set) var base: RaftPosition
     private(set) var entries: [RaftEntry]
-    /// About what they take in memory.
+    /// The entries' approximate size in memory.
     private(set) var byteCount = 0
-    /// The base's, and those of entries, in order.
+    /// The membership at the base, then those that entries set, in order.
     private var memberships: [(index: UInt64, members: RaftMembership)]
 
     init(base: RaftPosition, members: RaftMembership, entries: [RaftEntry] = []) {
@@ -19,7 +19,7 @@ struct RaftLog {
         RaftPosition(index: base.index + UInt64(entries.count), term: entries.last?.term ?? base.term)
     }
 
-    /// What this replica goes by.
+    /// The latest membership in the log, which applies whether or not it is committed.
     var members: RaftMembership { memberships[memberships.count - 1].members }
     var membersIndex: UInt64 { memberships[memberships.count - 1].index }
 
@@ -46,8 +46,8 @@ struct RaftLog {
 
     private static func weight(of entry: RaftEntry) -> Int { entry.bytes + 160 }
 
-    /// Drops `index` and all behind it.
-    mutating func cut(from index: UInt64) {
+    /// Drops `index` and all after it.
+    mutating func truncate(from index: UInt64) {
         guard index > base.index, index <= last.index else { return }
         for entry in entries.suffix(Int(last.index - index + 1)) { byteCount -= RaftLog.weight(of: entry) }
         entries.removeLast(Int(last.index - index + 1))
@@ -56,7 +56,7 @@ struct RaftLog {
         }
     }
 
-    /// Drops what a snapshot stands for.
+    /// Drops the entries that a snapshot includes.
     mutating func compact(through index: UInt64) {
         guard index > base.index, let term = term(at: index) else { return }
         let members = members(at: index)
@@ -67,13 +67,13 @@ struct RaftLog {
     }
 
     /// The last position at or before `position` whose term isn't later: where two logs may agree at the latest.
-    func meeting(_ position: RaftPosition) -> RaftPosition {
+    func matchHint(_ position: RaftPosition) -> RaftPosition {
         var index = min(position.index, last.index)
         while index > base.index, let term = term(at: index), term > position.term { index -= 1 }
         return RaftPosition(index: index, term: term(at: index) ?? 0)
     }
 
-    /// Behind which index the last entries up to `index` stand that take no more than `bytes` together.
+    /// The index before the longest run of entries that ends at `index` and fits in `bytes`.
     func start(ofLast bytes: Int, through index: UInt64) -> UInt64 {
         var (start, left) = (min(index, last.index), bytes)
         while let entry = self[start], entry.bytes <= left { (start, left) = (start - 1, left - entry.bytes) }

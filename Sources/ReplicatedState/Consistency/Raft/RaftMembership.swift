@@ -1,4 +1,4 @@
-// Who belongs to a group, and how many of them decide.
+// A group's members and quorums: the paper's cluster configuration.
 //
 // Theory of operation
 //
@@ -9,7 +9,7 @@
 //   no state, so what it has acknowledged nobody could serve. While both replicas are voters a commit needs both,
 //   and the witness only votes. The loss of one is an entry that makes it a learner; from that entry on the
 //   witness counts, and it keeps the position of the last entry that it has acknowledged, so that it never votes
-//   for a replica that lacks it. Here one step is enough, without a joint membership: any two quorums of
+//   for a replica that lacks it. Here one step is enough, without a joint consensus: any two quorums of
 //   neighbouring memberships share a member.
 
 package struct RaftMembership: Hashable, Sendable {
@@ -17,7 +17,7 @@ package struct RaftMembership: Hashable, Sendable {
     package var voters: [RaftNodeID]
     /// The voters before a change that isn't complete.
     package var outgoing: [RaftNodeID]
-    /// They become voters once they have caught up.
+    /// Learners become voters once they have caught up.
     package var learners: [RaftNodeID]
     package var witness: RaftNodeID?
 
@@ -36,7 +36,7 @@ package struct RaftMembership: Hashable, Sendable {
     /// The witness counts for commits.
     var isWitnessCounted: Bool { witness != nil && voters.count == 1 }
 
-    func holdsVoter(_ id: RaftNodeID) -> Bool { voters.contains(id) || outgoing.contains(id) }
+    func isVoter(_ id: RaftNodeID) -> Bool { voters.contains(id) || outgoing.contains(id) }
 
     /// All, sorted, each once.
     package var all: [RaftNodeID] {
@@ -49,7 +49,7 @@ package struct RaftMembership: Hashable, Sendable {
     }
 
     /// The highest value that enough members have reached for one of them to lead, or to go on leading.
-    func agreedByElectors(_ value: (RaftNodeID) -> UInt64) -> UInt64 {
+    func electionQuorumValue(_ value: (RaftNodeID) -> UInt64) -> UInt64 {
         let electors = voters + (witness.map { [$0] } ?? [])
         let agreed = RaftMembership.reached(by: electors.count / 2 + 1, of: electors.map(value))
         guard isJoint else { return agreed }
@@ -57,8 +57,8 @@ package struct RaftMembership: Hashable, Sendable {
     }
 
     /// The highest value that enough members have reached for it to be committed.
-    func agreedByKeepers(_ value: (RaftNodeID) -> UInt64) -> UInt64 {
-        guard witness != nil, !isWitnessCounted else { return agreedByElectors(value) }
+    func commitQuorumValue(_ value: (RaftNodeID) -> UInt64) -> UInt64 {
+        guard witness != nil, !isWitnessCounted else { return electionQuorumValue(value) }
         return RaftMembership.reached(by: (voters.count + 1) / 2 + 1, of: voters.map(value))
     }
 

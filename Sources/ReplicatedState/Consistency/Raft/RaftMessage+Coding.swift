@@ -8,24 +8,25 @@ extension RaftMessage {
 
     private enum Kind: UInt8 {
         case term = 1
-        case ask, vote, append, appended, readAsked, readAnswered, request, piece, pieceTaken, takeOver,
+        case requestVote, requestVoteReply, appendEntries, appendEntriesReply, readIndex, readIndexReply,
+            request, installSnapshot, installSnapshotReply, timeoutNow,
             committed
     }
 
     private var kind: Kind {
         switch body {
         case .term: .term
-        case .ask: .ask
-        case .vote: .vote
-        case .append: .append
-        case .appended: .appended
+        case .requestVote: .requestVote
+        case .requestVoteReply: .requestVoteReply
+        case .appendEntries: .appendEntries
+        case .appendEntriesReply: .appendEntriesReply
         case .committed: .committed
-        case .readAsked: .readAsked
-        case .readAnswered: .readAnswered
+        case .readIndex: .readIndex
+        case .readIndexReply: .readIndexReply
         case .request: .request
-        case .piece: .piece
-        case .pieceTaken: .pieceTaken
-        case .takeOver: .takeOver
+        case .installSnapshot: .installSnapshot
+        case .installSnapshotReply: .installSnapshotReply
+        case .timeoutNow: .timeoutNow
         }
     }
 
@@ -35,32 +36,32 @@ extension RaftMessage {
         out.byte(kind.rawValue)
         out.unsigned(term)
         switch body {
-        case .term, .takeOver: break
-        case .ask(let ask):
-            ask.last.encode(into: &out)
-            out.byte((ask.isTrial ? 1 : 0) | (ask.isWanted ? 2 : 0))
-        case .vote(let vote): out.byte((vote.isTrial ? 1 : 0) | (vote.isGranted ? 2 : 0))
-        case .append(let append):
+        case .term, .timeoutNow: break
+        case .requestVote(let request):
+            request.last.encode(into: &out)
+            out.byte((request.isPreVote ? 1 : 0) | (request.isLeadershipTransfer ? 2 : 0))
+        case .requestVoteReply(let vote): out.byte((vote.isPreVote ? 1 : 0) | (vote.isGranted ? 2 : 0))
+        case .appendEntries(let append):
             append.previous.encode(into: &out)
-            out.unsigned(append.commit)
+            out.unsigned(append.leaderCommit)
             out.unsigned(append.round)
             for entry in append.entries { entry.encode(into: &out) }
-        case .appended(let appended): appended.encode(into: &out)
+        case .appendEntriesReply(let reply): reply.encode(into: &out)
         case .committed(let index): out.unsigned(index)
-        case .readAsked(let context): out.fixed(context)
-        case .readAnswered(let context, let index):
+        case .readIndex(let context): out.fixed(context)
+        case .readIndexReply(let context, let index):
             out.fixed(context)
             out.unsigned(index)
-        case .request(let tag, let payload):
-            tag.encode(into: &out)
+        case .request(let requestID, let payload):
+            requestID.encode(into: &out)
             out.bytes += payload
-        case .piece(let piece):
-            piece.image.encode(into: &out)
-            out.unsigned(piece.offset)
-            out.unsigned(piece.round)
-            out.bytes += piece.bytes
-        case .pieceTaken(let image, let offset):
-            image.encode(into: &out)
+        case .installSnapshot(let chunk):
+            chunk.snapshot.encode(into: &out)
+            out.unsigned(chunk.offset)
+            out.unsigned(chunk.round)
+            out.bytes += chunk.bytes
+        case .installSnapshotReply(let snapshot, let offset):
+            snapshot.encode(into: &out)
             out.unsigned(offset)
         }
         return out.bytes
@@ -83,49 +84,53 @@ extension RaftMessage {
     private static func body(_ kind: Kind, _ reader: inout CompactReader) throws(CompactError) -> Body {
         switch kind {
         case .term: return .term
-        case .takeOver: return .takeOver
-        case .ask:
+        case .timeoutNow: return .timeoutNow
+        case .requestVote:
             let last = try RaftPosition(from: &reader)
             let flags = try reader.flags(2)
-            return .ask(Ask(last: last, isTrial: flags & 1 != 0, isWanted: flags & 2 != 0))
-        case .vote:
+            return .requestVote(
+                RequestVote(last: last, isPreVote: flags & 1 != 0, isLeadershipTransfer: flags & 2 != 0))
+        case .requestVoteReply:
             let flags = try reader.flags(2)
-            return .vote(Vote(isTrial: flags & 1 != 0, isGranted: flags & 2 != 0))
-        case .append:
+            return .requestVoteReply(RequestVoteReply(isPreVote: flags & 1 != 0, isGranted: flags & 2 != 0))
+        case .appendEntries:
             let previous = try RaftPosition(from: &reader)
             let (commit, round) = (try reader.unsigned(), try reader.unsigned())
             var entries: [RaftEntry] = []
             while reader.remaining > 0 { entries.append(try RaftEntry(from: &reader)) }
-            return .append(Append(previous: previous, commit: commit, round: round, entries: entries))
-        case .appended: return .appended(try Appended(from: &reader))
+            return .appendEntries(
+                AppendEntries(previous: previous, leaderCommit: commit, round: round, entries: entries))
+        case .appendEntriesReply: return .appendEntriesReply(try AppendEntriesReply(from: &reader))
         case .committed: return .committed(try reader.index())
-        case .readAsked: return .readAsked(try reader.fixed())
-        case .readAnswered: return .readAnswered(try reader.fixed(), index: try reader.index())
-        case .request: return .request(try RaftTag(from: &reader), try reader.take(reader.remaining))
-        case .piece:
-            let image = try RaftImageID(from: &reader)
+        case .readIndex: return .readIndex(try reader.fixed())
+        case .readIndexReply: return .readIndexReply(try reader.fixed(), index: try reader.index())
+        case .request: return .request(try RaftRequestID(from: &reader), try reader.take(reader.remaining))
+        case .installSnapshot:
+            let snapshot = try RaftSnapshotID(from: &reader)
             let (offset, round) = (try reader.unsigned(), try reader.unsigned())
             let bytes = try reader.take(reader.remaining)
-            guard offset <= image.bytes, UInt64(bytes.count) <= image.bytes - offset else {
+            guard offset <= snapshot.bytes, UInt64(bytes.count) <= snapshot.bytes - offset else {
                 throw .tooLarge(what: "piece", count: offset)
             }
-            return .piece(Piece(image: image, offset: offset, round: round, bytes: bytes))
-        case .pieceTaken: return .pieceTaken(try RaftImageID(from: &reader), offset: try reader.unsigned())
+            return .installSnapshot(
+                InstallSnapshot(snapshot: snapshot, offset: offset, round: round, bytes: bytes))
+        case .installSnapshotReply:
+            return .installSnapshotReply(try RaftSnapshotID(from: &reader), offset: try reader.unsigned())
         }
     }
 }
 
-extension RaftMessage.Appended {
+extension RaftMessage.AppendEntriesReply {
     fileprivate func encode(into out: inout CompactWriter) {
         out.unsigned(round)
         switch outcome {
         case .matches(let index):
             out.byte(0)
             out.unsigned(index)
-        case .differs(let previous, let meeting):
+        case .differs(let previous, let matchHint):
             out.byte(1)
             out.unsigned(previous)
-            meeting.encode(into: &out)
+            matchHint.encode(into: &out)
         }
     }
 
@@ -134,7 +139,7 @@ extension RaftMessage.Appended {
         if try reader.flags(1) == 0 {
             outcome = .matches(try reader.index())
         } else {
-            outcome = .differs(previous: try reader.index(), meeting: try RaftPosition(from: &reader))
+            outcome = .differs(previous: try reader.index(), matchHint: try RaftPosition(from: &reader))
         }
     }
 }
@@ -170,31 +175,32 @@ extension RaftNodeID {
     init(from reader: inout CompactReader) throws(CompactError) { self.init(try reader.fixed()) }
 }
 
-extension RaftTag {
+extension RaftRequestID {
     func encode(into out: inout CompactWriter) {
         out.fixed(node.number)
-        for number in [life, number, settled] { out.unsigned(number) }
+        for number in [incarnation, number, settled] { out.unsigned(number) }
     }
 
     init(from reader: inout CompactReader) throws(CompactError) {
         self.init(
-            node: try RaftNodeID(from: &reader), life: try reader.unsigned(), number: try reader.index(),
+            node: try RaftNodeID(from: &reader), incarnation: try reader.unsigned(),
+            number: try reader.index(),
             settled: try reader.index())
         guard number > settled else { throw .notCanonical(at: reader.offset) }
     }
 }
 
-extension RaftImageID {
+extension RaftSnapshotID {
     func encode(into out: inout CompactWriter) {
-        last.encode(into: &out)
+        lastIncluded.encode(into: &out)
         out.unsigned(bytes)
         out.unsigned(UInt64(checksum))
     }
 
     init(from reader: inout CompactReader) throws(CompactError) {
-        last = try RaftPosition(from: &reader)
+        lastIncluded = try RaftPosition(from: &reader)
         bytes = try reader.unsigned()
-        guard bytes <= UInt64(Limits.raftImageBytesMaximum) else {
+        guard bytes <= UInt64(Limits.raftSnapshotBytesMaximum) else {
             throw .tooLarge(what: "image", count: bytes)
         }
         let word = try reader.unsigned()
@@ -231,13 +237,13 @@ extension RaftEntry {
     func encode(into out: inout CompactWriter) {
         out.unsigned(term)
         switch content {
-        case .start: out.byte(0)
+        case .noOp: out.byte(0)
         case .members(let members):
             out.byte(1)
             members.encode(into: &out)
-        case .changes(let tag, let changes, let answer):
+        case .changes(let requestID, let changes, let answer):
             out.byte(2)
-            tag.encode(into: &out)
+            requestID.encode(into: &out)
             for bytes in [changes, answer] {
                 out.unsigned(UInt64(bytes.count))
                 out.bytes += bytes
@@ -249,12 +255,12 @@ extension RaftEntry {
         term = try reader.unsigned()
         let kind = try reader.byte()
         switch kind {
-        case 0: content = .start
+        case 0: content = .noOp
         case 1: content = .members(try RaftMembership(from: &reader))
         case 2:
-            let tag = try RaftTag(from: &reader)
+            let requestID = try RaftRequestID(from: &reader)
             let changes = try reader.take(try reader.count(of: "bytes"))
-            content = .changes(tag, changes, answer: try reader.take(try reader.count(of: "bytes")))
+            content = .changes(requestID, changes, answer: try reader.take(try reader.count(of: "bytes")))
         default: throw .unknown(what: "entry", value: UInt64(kind))
         }
     }

@@ -1,7 +1,7 @@
-// What the replicas of a group say to each other. Who has sent a message is known by the way on which it came.
+// Raft's messages between the replicas of a group. The link on which a message arrives identifies its sender.
 
 package struct RaftMessage: Hashable, Sendable {
-    /// The sender's, when it was written.
+    /// The sender's current term.
     package var term: UInt64
     package var body: Body
 
@@ -11,70 +11,70 @@ package struct RaftMessage: Hashable, Sendable {
     }
 
     package enum Body: Hashable, Sendable {
-        /// Nothing but the term, to one whose own is over.
+        /// Rejects a message of a stale term, and carries only the current term.
         case term
-        case ask(Ask)
-        case vote(Vote)
-        case append(Append)
-        case appended(Appended)
-        /// All up to here is committed, and the receiver's disk has it. Nothing is answered.
+        case requestVote(RequestVote)
+        case requestVoteReply(RequestVoteReply)
+        case appendEntries(AppendEntries)
+        case appendEntriesReply(AppendEntriesReply)
+        /// The leader's commit index, capped at the receiver's match index. It has no reply.
         case committed(UInt64)
-        /// Up to where does a read have to wait? The number is the asker's own, another for each attempt.
-        case readAsked(UInt64)
-        case readAnswered(UInt64, index: UInt64)
-        case request(RaftTag, [UInt8])
-        case piece(Piece)
-        /// So many bytes of this image are there.
-        case pieceTaken(RaftImageID, offset: UInt64)
-        /// The receiver has all that the leader has, and is to stand for election at once.
-        case takeOver
+        /// Asks the leader for a read index. The sender chooses a new number for each attempt.
+        case readIndex(UInt64)
+        case readIndexReply(UInt64, index: UInt64)
+        case request(RaftRequestID, [UInt8])
+        case installSnapshot(InstallSnapshot)
+        /// The follower has received `offset` bytes of this snapshot.
+        case installSnapshotReply(RaftSnapshotID, offset: UInt64)
+        /// Ends a leadership transfer: the receiver's log is up to date, and it starts an election at once.
+        case timeoutNow
     }
 
-    package struct Ask: Hashable, Sendable {
+    package struct RequestVote: Hashable, Sendable {
         package var last: RaftPosition
-        /// Whether the receiver would vote; it promises nothing.
-        package var isTrial: Bool
-        /// The leader itself wants it.
-        package var isWanted: Bool
+        /// A pre-vote asks whether the receiver would vote, and changes no persistent state.
+        package var isPreVote: Bool
+        /// The leader has asked for this election, so followers vote although they have a leader.
+        package var isLeadershipTransfer: Bool
     }
 
-    package struct Vote: Hashable, Sendable {
-        package var isTrial: Bool
+    package struct RequestVoteReply: Hashable, Sendable {
+        package var isPreVote: Bool
         package var isGranted: Bool
     }
 
-    package struct Append: Hashable, Sendable {
-        /// What the entries follow.
+    package struct AppendEntries: Hashable, Sendable {
+        /// The paper's prevLogIndex and prevLogTerm.
         package var previous: RaftPosition
-        package var commit: UInt64
-        /// The answer says it again: so the leader knows that it led when it sent this.
+        package var leaderCommit: UInt64
+        /// The reply repeats the round, which confirms that the sender was still the leader. Reads depend on that.
         package var round: UInt64
         package var entries: [RaftEntry]
     }
 
-    package struct Appended: Hashable, Sendable {
+    package struct AppendEntriesReply: Hashable, Sendable {
         package var round: UInt64
         package var outcome: Outcome
 
         package enum Outcome: Hashable, Sendable {
             /// The logs are equal up to here, and it is on the disk.
             case matches(UInt64)
-            /// `previous` isn't there; the logs may be equal up to `meeting`, at the latest.
-            case differs(previous: UInt64, meeting: RaftPosition)
+            /// `previous` isn't there; the logs may be equal up to `matchHint`, at the latest.
+            case differs(previous: UInt64, matchHint: RaftPosition)
         }
     }
 
-    package struct Piece: Hashable, Sendable {
-        package var image: RaftImageID
+    package struct InstallSnapshot: Hashable, Sendable {
+        package var snapshot: RaftSnapshotID
         package var offset: UInt64
         package var round: UInt64
         package var bytes: [UInt8]
     }
 }
 
-/// A group's state at one entry, as bytes.
-package struct RaftImageID: Hashable, Sendable {
-    package var last: RaftPosition
+/// Identifies an encoded snapshot while its chunks are transferred.
+package struct RaftSnapshotID: Hashable, Sendable {
+    package var lastIncluded: RaftPosition
     package var bytes: UInt64
     package var checksum: UInt32
 }

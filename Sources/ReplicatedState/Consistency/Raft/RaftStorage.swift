@@ -1,15 +1,15 @@
-// A replica's memory as records and snapshots of the state's log.
+// A replica's persistent state as records and snapshots of the state's log.
 //
 // Theory of operation
 //
 //   Records are what the core gives, in its order, so that a record's sequence is its number there. The log is read by
-//   one rule: an entry takes the place of what was at its index and of all behind it. **The later record in the
+//   one rule: an entry replaces what was at its index and of all after it. **The later record in the
 //   file counts, never the later term**: a leader may rightly put an entry of an old term where another stood, and a
 //   majority may have acknowledged it.
 //
-//   A snapshot stands for all records so far. So besides the state at the commit index it holds the promise, and the
+//   A snapshot stands for all records so far. So besides the state at the commit index it holds the hard state, and the
 //   entries that aren't committed yet. It is made of a copy, in one go, and what records after it say happens once more.
-//   An image that came from the leader is written in the same way, with nothing behind it.
+//   A snapshot that came from the leader is written in the same way, with nothing after it.
 
 import Primitives
 
@@ -17,7 +17,7 @@ package struct RaftStorage: Sendable {
     package enum Effect: Equatable, Sendable {
         case perform(DiskJob)
         /// The number is the last record's.
-        case opened(RaftMemory, records: UInt64)
+        case opened(PersistentState, records: UInt64)
         case refused(StateLogRefusal)
         /// The log can be read, and makes no sense.
         case gapped
@@ -40,15 +40,15 @@ package struct RaftStorage: Sendable {
 
     package var mutant = RaftMutant.none
     private var log: StateLog
-    private var memory = RaftMemory()
+    private var persistentState = PersistentState()
     private var stream: [UInt8] = []
     private var isGapped = false
     private var purpose: Purpose?
     private var written = 0
-    /// An image that isn't on the disk yet.
-    private var awaiting: RaftImage?
+    /// A snapshot that isn't on the disk yet.
+    private var awaiting: RaftSnapshot?
     /// The last that was appended.
-    private var promise = RaftPromise()
+    private var hardState = HardState()
 
     package init(group: StateGroup, segmentBytes: Int = Limits.stateSegmentBytes) {
         log = StateLog(configuration: StateLogConfiguration(group: group, segmentBytes: segmentBytes))
@@ -63,7 +63,7 @@ package struct RaftStorage: Sendable {
 
     /// What the core has in memory goes to the disk however long that takes: it is refused where requests come in.
     package mutating func append(_ record: RaftRecord, _ effects: inout [Effect]) {
-        if case .promise(let promise) = record { self.promise = promise }
+        if case .hardState(let hardState) = record { self.hardState = hardState }
         do {
             _ = try log.append(record.encoded(), type: record.type, isReserved: true)
         } catch {
@@ -73,10 +73,10 @@ package struct RaftStorage: Sendable {
 
     package mutating func flush(at now: MonotonicTime, _ effects: inout [Effect]) {
         if let awaiting, purpose == nil, log.beginSnapshot() != nil {
-            var memory = RaftMemory()
-            memory.promise = promise
-            memory.image = awaiting
-            write(memory, .install)
+            var persistentState = PersistentState()
+            persistentState.hardState = hardState
+            persistentState.snapshot = awaiting
+            write(persistentState, .install)
         }
         with(&effects) { log, out in log.flush(at: now, effects: &out) }
     }
@@ -95,18 +95,18 @@ package struct RaftStorage: Sendable {
 
     // MARK: Snapshots
 
-    /// Begins a snapshot. All records of `memory` have to be appended. Where another is being written nothing happens.
-    package mutating func save(_ memory: RaftMemory) {
+    /// Begins a snapshot. All records of `persistentState` have to be appended. Where another is being written nothing happens.
+    package mutating func save(_ persistentState: PersistentState) {
         guard purpose == nil, awaiting == nil, log.beginSnapshot() != nil else { return }
-        write(memory, .own(through: memory.image.last.index))
+        write(persistentState, .own(through: persistentState.snapshot.lastIncluded.index))
     }
 
-    /// Puts an image in the place of everything but the promise. `installed` follows.
-    package mutating func install(_ image: RaftImage) { awaiting = image }
+    /// Puts a snapshot in place of everything but the hard state. `installed` follows.
+    package mutating func install(_ snapshot: RaftSnapshot) { awaiting = snapshot }
 
-    private mutating func write(_ memory: RaftMemory, _ purpose: Purpose) {
+    private mutating func write(_ persistentState: PersistentState, _ purpose: Purpose) {
         self.purpose = purpose
-        stream = memory.encoded()
+        stream = persistentState.encoded()
         written = 0
         fill()
     }
@@ -136,14 +136,14 @@ package struct RaftStorage: Sendable {
         switch effect {
         case .perform(let job): effects.append(.perform(job))
         case .chunk(let bytes): stream += bytes
-        case .forget: (stream, memory) = ([], RaftMemory())
+        case .forget: (stream, persistentState) = ([], PersistentState())
         case .record(_, let type, let payload): replay(type, payload)
         case .opened(let opening):
-            readImage()
+            readSnapshot()
             guard !isGapped else { return effects.append(.gapped) }
-            promise = memory.promise
-            effects.append(.opened(memory, records: opening.last))
-            memory = RaftMemory()
+            hardState = persistentState.hardState
+            effects.append(.opened(persistentState, records: opening.last))
+            persistentState = PersistentState()
         case .refused(let refusal): effects.append(.refused(refusal))
         case .durable(let through): effects.append(.persisted(through: through))
         case .snapshotWanted: effects.append(.saveWanted)
@@ -156,7 +156,7 @@ package struct RaftStorage: Sendable {
                 effects.append(.installed)
             }
             purpose = nil
-        // An image that came is tried again.
+        // A snapshot that came is tried again.
         case .snapshotFailed: (purpose, stream, written) = (nil, [], 0)
         case .closed: effects.append(.closed)
         case .crash(let reason): effects.append(.crash(reason))
@@ -165,16 +165,20 @@ package struct RaftStorage: Sendable {
         }
     }
 
-    private mutating func readImage() {
+    private mutating func readSnapshot() {
         guard !stream.isEmpty else { return }
-        if let image = try? RaftMemory(encoded: stream) { memory = image } else { isGapped = true }
+        if let snapshot = try? PersistentState(encoded: stream) {
+            persistentState = snapshot
+        } else {
+            isGapped = true
+        }
         stream = []
     }
 
     private mutating func replay(_ type: UInt8, _ payload: [UInt8]) {
-        readImage()
+        readSnapshot()
         guard !isGapped, let record = try? RaftRecord(type: type, payload),
-            memory.add(record, isByTerm: mutant == .recoversByTerm)
+            persistentState.add(record, isByTerm: mutant == .recoversByTerm)
         else {
             isGapped = true
             return

@@ -1,8 +1,8 @@
-// What a replicated log is made of.
+// The basic types of the replicated log.
 
 import Primitives
 
-/// One replica of a group, for good: one that has lost its disk comes back under another number.
+/// A replica's permanent ID. A replica that has lost its disk comes back under another number.
 package struct RaftNodeID: Hashable, Comparable, Sendable {
     package let number: UInt64
 
@@ -11,7 +11,7 @@ package struct RaftNodeID: Hashable, Comparable, Sendable {
     package static func < (one: RaftNodeID, other: RaftNodeID) -> Bool { one.number < other.number }
 }
 
-/// Where a log ends, or a part of it. Of two logs the one whose last entry has the later term is the newer.
+/// An entry's index and term. The order of two logs' last positions is the paper's "more up-to-date".
 package struct RaftPosition: Hashable, Comparable, Sendable {
     package var index: UInt64
     package var term: UInt64
@@ -26,17 +26,17 @@ package struct RaftPosition: Hashable, Comparable, Sendable {
     }
 }
 
-/// A request's name, by which a retry is known. A replica numbers its clients' requests from 1 in each of its lives.
-package struct RaftTag: Hashable, Sendable {
+/// Identifies a request, so that a retry is recognized. A replica numbers its clients' requests from 1 in each of its incarnations.
+package struct RaftRequestID: Hashable, Sendable {
     package var node: RaftNodeID
-    package var life: UInt64
+    package var incarnation: UInt64
     package var number: UInt64
-    /// All of this life's up to here are answered, or given up.
+    /// This incarnation's requests up to this number are answered or abandoned.
     package var settled: UInt64
 
-    package init(node: RaftNodeID, life: UInt64, number: UInt64, settled: UInt64) {
+    package init(node: RaftNodeID, incarnation: UInt64, number: UInt64, settled: UInt64) {
         self.node = node
-        self.life = life
+        self.incarnation = incarnation
         self.number = number
         self.settled = settled
     }
@@ -44,11 +44,11 @@ package struct RaftTag: Hashable, Sendable {
 
 package struct RaftEntry: Hashable, Sendable {
     package enum Content: Hashable, Sendable {
-        /// A leader's first, since only entries of its own term tell it what is committed.
-        case start
+        /// A leader's first entry, since only entries of its own term tell it what is committed.
+        case noOp
         case members(RaftMembership)
         /// What a request changed, opaque, and what it is answered once that is committed.
-        case changes(RaftTag, [UInt8], answer: [UInt8])
+        case changes(RaftRequestID, [UInt8], answer: [UInt8])
     }
 
     package var term: UInt64
@@ -59,65 +59,65 @@ package struct RaftEntry: Hashable, Sendable {
         self.content = content
     }
 
-    /// What it takes, about.
+    /// The entry's approximate size.
     var bytes: Int {
         switch content {
-        case .start: 32
+        case .noOp: 32
         case .members: 256
         case .changes(_, let changes, let answer): changes.count + answer.count + 64
         }
     }
 }
 
-/// What has to be on the disk before anybody hears of it.
-package struct RaftPromise: Hashable, Sendable {
-    package var term: UInt64 = 0
-    /// For whom this replica has voted in `term`.
-    package var vote: RaftNodeID?
+/// The persistent state besides the log. A change must be durable before any message reveals it.
+package struct HardState: Hashable, Sendable {
+    package var currentTerm: UInt64 = 0
+    /// The candidate that got this replica's vote in `currentTerm`.
+    package var votedFor: RaftNodeID?
     /// How often this replica was started.
-    package var life: UInt64 = 0
-    /// The group that it belongs to, for good; 0: none yet.
+    package var incarnation: UInt64 = 0
+    /// The group that this replica permanently belongs to; 0: none yet.
     package var group: UInt64 = 0
 
     package init() {}
 }
 
-/// How a group's core keeps time. A leader is heard each `heartbeat`; without one, a follower stands for election
-/// after `election`, or up to twice that.
+/// A replica's timing and limits. A leader sends a heartbeat each `heartbeatInterval`; without one, a follower starts an election
+/// after `electionTimeout`, or up to twice that.
 package struct RaftConfiguration: Hashable, Sendable {
     package var id: RaftNodeID
-    package var heartbeat: MonotonicTime.Span
-    package var election: MonotonicTime.Span
-    /// It holds no state, and never leads.
+    package var heartbeatInterval: MonotonicTime.Span
+    package var electionTimeout: MonotonicTime.Span
+    /// A witness holds no state, and never leads.
     package var isWitness: Bool
     /// Replicas beyond this number have all of the state and don't vote.
     package var votersMaximum: Int
-    /// A voter that is silent for so long gives its place to one that waits for it.
+    /// A voter that is silent for so long is replaced by a learner that has caught up.
     package var replacement: MonotonicTime.Span
-    /// Entries that stay in memory behind a snapshot, for those that lag.
+    /// The number of compacted entries that stay in memory for lagging followers.
     package var entriesKept: UInt64
-    /// What those take at most, however few they are.
+    /// The limit of those entries' bytes.
     package var bytesKept = Limits.raftBytesKept
-    /// What one message gathers of entries, unless a single one is larger, and of an image.
+    /// The size of a snapshot's chunk, and of one message's entries unless a single entry is larger.
     package var batchBytes: Int
-    /// For so long followers whom an entry's commit doesn't need aren't sent it; nil: they are, at once.
-    package var sparing: MonotonicTime.Span?
+    /// The delay of entries to followers that the quorum doesn't need; nil: no delay.
+    package var deferral: MonotonicTime.Span?
 
     package init(
-        id: RaftNodeID, heartbeat: MonotonicTime.Span = .milliseconds(50),
-        election: MonotonicTime.Span = .milliseconds(250), isWitness: Bool = false,
+        id: RaftNodeID, heartbeatInterval: MonotonicTime.Span = .milliseconds(50),
+        electionTimeout: MonotonicTime.Span = .milliseconds(250), isWitness: Bool = false,
         votersMaximum: Int = .max, replacement: MonotonicTime.Span = .seconds(300),
         entriesKept: UInt64 = Limits.raftEntriesKept, batchBytes: Int = Limits.raftBatchBytesMaximum,
-        sparing: MonotonicTime.Span? = nil
+        deferral: MonotonicTime.Span? = nil
     ) {
         self.id = id
-        self.heartbeat = heartbeat
-        self.election = election
+        self.heartbeatInterval = heartbeatInterval
+        self.electionTimeout = electionTimeout
         self.isWitness = isWitness
         self.votersMaximum = votersMaximum
         self.replacement = replacement
         self.entriesKept = entriesKept
         self.batchBytes = batchBytes
-        self.sparing = sparing
+        self.deferral = deferral
     }
 }

@@ -32,7 +32,7 @@ struct RaftWorldTests {
         let worlds = Self.seeds.count
         #expect(
             counts.answered > 100 * worlds && counts.crashes > 2 * worlds && counts.elections > 3 * worlds)
-        #expect(counts.images > worlds && counts.memberships > worlds / 2)
+        #expect(counts.snapshots > worlds && counts.memberships > worlds / 2)
     }
 
     @Test("the same seed goes the same way, and another one another")

@@ -26,9 +26,9 @@ struct RaftZooTests {
         Exhibit(.speaksBeforeDisk, "etcd: reads after lost writes", world: 9),
         Exhibit(.reusesContext, "etcd: reads after a pause", world: 372),
         Exhibit(.keepsOldMembers, "openraft: members after a snapshot", world: 497),
-        Exhibit(.cutsCompacted, "openraft: purged logs", world: 6),
-        Exhibit(.renewsImages, "NuRaft: snapshots that begin anew", world: 2),
-        Exhibit(.cutsAlways, "akka-raft: late messages", world: 2),
+        Exhibit(.truncatesCompacted, "openraft: purged logs", world: 6),
+        Exhibit(.renewsSnapshots, "NuRaft: snapshots that begin anew", world: 2),
+        Exhibit(.truncatesAlways, "akka-raft: late messages", world: 2),
         Exhibit(.commitsUnmatched, "copycat, ScyllaDB: entries that the leader hasn't", world: 17),
         Exhibit(.readsAlone, "RedisRaft: stale reads", world: 6),
         Exhibit(.votesForStale, world: 4), Exhibit(.forgetsVotes, world: 12),
@@ -37,7 +37,7 @@ struct RaftZooTests {
         Exhibit(.readsBeforeStart, world: 1), Exhibit(.changesAtOnce, world: 275),
         Exhibit(.ignoresOutgoing, world: 392), Exhibit(.dropsSessions, world: 9),
         Exhibit(.forgetsMark, world: 11),
-        Exhibit(.standsAtOnce, world: 101), Exhibit(.neverRepeats, world: 4),
+        Exhibit(.skipsPreVote, world: 101), Exhibit(.neverRepeats, world: 4),
         Exhibit(.savesCommitted, world: 2),
     ]
 

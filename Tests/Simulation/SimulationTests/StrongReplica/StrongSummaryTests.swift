@@ -51,7 +51,7 @@ struct StrongSummaryTests {
         #expect(bytes(of: ["RENAME", "hash", "new"], in: world) > 8_000)
     }
 
-    @Test("a replica that comes back as one of the first release gets an image in the place of such an entry")
+    @Test("a replica that comes back as one of the first release gets a snapshot in place of such an entry")
     func laterOld() {
         let world = filled()
         world.perform(.crash(2, effects: 0, power: nil, down: 2_000))

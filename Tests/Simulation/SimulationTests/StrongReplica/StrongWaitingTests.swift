@@ -88,8 +88,8 @@ struct StrongWaitingTests {
         listener.ask("CONFIG SET notify-keyspace-events KA")
         listener.ask("PSUBSCRIBE __keyspace@0__:*")
         _ = listener.take(after: 50)
-        for place in 0..<3 {
-            let writer = Client(world, place)
+        for index in 0..<3 {
+            let writer = Client(world, index)
             for command in [
                 "LPUSH l a", "RENAME l m", "APPEND k x", "SADD t a", "SPOP t", "DEL m", "PEXPIRE k 1",
             ] {

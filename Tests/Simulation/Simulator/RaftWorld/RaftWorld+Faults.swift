@@ -19,8 +19,8 @@ extension RaftWorld {
             let replica = replicas[index]
             guard replica.isRunning else { return }
             replica.crash = (nil, down)
-            touch(index) { $0.turn(at: $1) { $0.handOver(at: $1) } }
-            queue.add(.close(index, life: replica.life), at: after(100))
+            touch(index) { $0.turn(at: $1) { $0.transferLeadership(at: $1) } }
+            queue.add(.close(index, incarnation: replica.incarnation), at: after(100))
         case .pause(let index, let span): replicas[index].pausedUntil = after(span)
         case .block(let from, let to, let span): block(from, to, span)
         case .isolate(let index, let span): isolate(index, span)
@@ -40,7 +40,8 @@ extension RaftWorld {
 
     /// A leader is to end soon after it has begun, or is cut off with what it alone has.
     func strike(_ replica: SimulatedRaft) {
-        guard replica.isLeading, now < storm.until, let term = replica.core?.promise.term, term > storm.term
+        guard replica.isLeading, now < storm.until, let term = replica.core?.hardState.currentTerm,
+            term > storm.term
         else { return }
         storm.term = term
         if storm.random.next() % 2 == 0 {
@@ -67,7 +68,9 @@ extension RaftWorld {
 
     /// Of the latest term, where several take themselves for it.
     var leader: SimulatedRaft? {
-        replicas.filter(\.isLeading).max { ($0.core?.promise.term ?? 0) < ($1.core?.promise.term ?? 0) }
+        replicas.filter(\.isLeading).max {
+            ($0.core?.hardState.currentTerm ?? 0) < ($1.core?.hardState.currentTerm ?? 0)
+        }
     }
 
     private func block(_ from: Int, _ to: Int, _ span: UInt64) {
@@ -146,8 +149,8 @@ extension RaftWorld {
     private var areEqual: Bool {
         replicas.allSatisfy { replica in
             replica.configuration.isWitness || !isMember(replica.index)
-                || replica.core?.commit == UInt64(ledger.committed.count)
-                    && replica.core?.last.index == replica.core?.commit
+                || replica.core?.commitIndex == UInt64(ledger.committed.count)
+                    && replica.core?.last.index == replica.core?.commitIndex
         }
     }
 }

@@ -18,10 +18,10 @@ package final class RaftWorld {
     enum Event {
         case step(Int)
         case start(Int)
-        case end(Int, life: UInt64)
-        case close(Int, life: UInt64)
-        case wake(Int, life: UInt64)
-        case disk(Int, life: UInt64)
+        case end(Int, incarnation: UInt64)
+        case close(Int, incarnation: UInt64)
+        case wake(Int, incarnation: UInt64)
+        case disk(Int, incarnation: UInt64)
         case message(from: Int, to: Int, RaftMessage)
         case client(Int)
         case timeout(Int, operation: Int)
@@ -34,7 +34,7 @@ package final class RaftWorld {
         package var answered = 0
         package var crashes = 0
         package var elections = 0
-        package var images = 0
+        package var snapshots = 0
         package var memberships = 0
         package var entries = 0
 
@@ -42,7 +42,7 @@ package final class RaftWorld {
 
         package static func += (sum: inout Counts, one: Counts) {
             for path in [
-                \Counts.events, \.messages, \.operations, \.answered, \.crashes, \.elections, \.images,
+                \Counts.events, \.messages, \.operations, \.answered, \.crashes, \.elections, \.snapshots,
                 \.memberships, \.entries,
             ] { sum[keyPath: path] += one[keyPath: path] }
         }
@@ -114,7 +114,7 @@ package final class RaftWorld {
         counts.operations = history.operations.count
         counts.answered = history.answered
         counts.elections = ledger.elections
-        counts.images = ledger.images
+        counts.snapshots = ledger.snapshots
         counts.memberships = ledger.memberships
         counts.entries = ledger.committed.count
         return RaftScenario.Outcome(violation: ledger.violation, hash: trace.hash, counts: counts)
@@ -133,7 +133,7 @@ package final class RaftWorld {
 
     private func handle(_ event: Event, due time: MonotonicTime) {
         if let replica = subject(event), now < replica.pausedUntil {
-            if case .wake(_, let life) = event, life == replica.life {
+            if case .wake(_, let incarnation) = event, incarnation == replica.incarnation {
                 replica.wakesAt = replica.pausedUntil
             }
             // What arrived meanwhile is read behind the first deadline, or before it.
@@ -145,18 +145,19 @@ package final class RaftWorld {
         switch event {
         case .step(let index): perform(scenario.steps[index].step)
         case .start(let index): if index != lost { touch(index) { if !$0.isRunning { $0.start(at: $1) } } }
-        case .end(let index, let life): if replicas[index].life == life { end(replicas[index]) }
-        case .close(let index, let life):
-            guard replicas[index].life == life else { return }
+        case .end(let index, let incarnation):
+            if replicas[index].incarnation == incarnation { end(replicas[index]) }
+        case .close(let index, let incarnation):
+            guard replicas[index].incarnation == incarnation else { return }
             // One that still reads its log just ends.
             if replicas[index].core == nil { end(replicas[index]) } else { touch(index) { $0.close(at: $1) } }
-        case .wake(let index, let life):
+        case .wake(let index, let incarnation):
             // One that was overtaken by an earlier one is for nobody.
-            guard replicas[index].life == life, replicas[index].wakesAt == time else { return }
+            guard replicas[index].incarnation == incarnation, replicas[index].wakesAt == time else { return }
             replicas[index].wakesAt = nil
             touch(index) { $0.wake(at: $1) }
-        case .disk(let index, let life):
-            guard replicas[index].life == life else { return }
+        case .disk(let index, let incarnation):
+            guard replicas[index].incarnation == incarnation else { return }
             replicas[index].isDiskBusy = false
             touch(index) { $0.stepDisk(at: $1) }
         case .message(let from, let to, let message):
@@ -193,7 +194,7 @@ package final class RaftWorld {
             case .closed: return end(replica)
             }
         }
-        trace.mix((replica.core?.commit ?? 0) << 16 ^ (replica.core?.promise.term ?? 0))
+        trace.mix((replica.core?.commitIndex ?? 0) << 16 ^ (replica.core?.hardState.currentTerm ?? 0))
         if replica.isOver { return end(replica) }
         strike(replica)
         if replica.isRunning { schedule(replica) }
@@ -202,19 +203,19 @@ package final class RaftWorld {
     private func schedule(_ replica: SimulatedRaft) {
         if !replica.isDiskBusy, !replica.queue.isIdle {
             replica.isDiskBusy = true
-            queue.add(.disk(replica.index, life: replica.life), at: now + replica.queue.span)
+            queue.add(.disk(replica.index, incarnation: replica.incarnation), at: now + replica.queue.span)
         }
         guard !replica.isClosing, let deadline = replica.nextDeadline else { return }
         let soonest = now + MonotonicTime.Span(nanoseconds: 100_000)
         let time = max(replica.clock.time(of: deadline, after: now), soonest)
         if let wakesAt = replica.wakesAt, wakesAt <= time { return }
         replica.wakesAt = time
-        queue.add(.wake(replica.index, life: replica.life), at: time)
+        queue.add(.wake(replica.index, incarnation: replica.incarnation), at: time)
     }
 
     private func carry(_ message: RaftMessage, from: Int, to: Int) {
         guard blockedUntil[from * replicas.count + to] <= now else { return }
-        if case .piece = message.body { ledger.countImage() }
+        if case .installSnapshot = message.body { ledger.countSnapshot() }
         var message = message
         if scenario.seed % 8 == 0 {
             let bytes = message.encoded()

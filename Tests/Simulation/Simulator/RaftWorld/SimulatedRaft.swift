@@ -24,11 +24,11 @@ final class SimulatedRaft {
     private(set) var applied: UInt64 = 0
     /// With all of the log, while this replica leads.
     private var tip: Registers?
-    private var installing: RaftImage?
+    private var installing: RaftSnapshot?
     private(set) var isRunning = false
     var isClosing = false
     /// Begins with each start and each end.
-    private(set) var life: UInt64 = 0
+    private(set) var incarnation: UInt64 = 0
     var pausedUntil = MonotonicTime(nanoseconds: 0)
     var wakesAt: MonotonicTime?
     var isDiskBusy = false
@@ -53,18 +53,19 @@ final class SimulatedRaft {
         self.mutant = mutant
         clock = SimulatedClock(drift: Int64(index) * 70 - 100)
         configuration = RaftConfiguration(
-            id: RaftNodeID(UInt64(index + 1)), heartbeat: .milliseconds(50), election: .milliseconds(200),
+            id: RaftNodeID(UInt64(index + 1)), heartbeatInterval: .milliseconds(50),
+            electionTimeout: .milliseconds(200),
             isWitness: isWitness, entriesKept: 10, batchBytes: 200,
-            sparing: isSparing ? .milliseconds(20) : nil)
+            deferral: isSparing ? .milliseconds(20) : nil)
         storage = RaftStorage(group: SimulatedRaft.group, segmentBytes: Limits.stateSegmentBytesMinimum)
     }
 
-    var isLeading: Bool { core?.isLeading ?? false }
+    var isLeading: Bool { core?.isLeader ?? false }
 
     // MARK: Life
 
     func start(at now: MonotonicTime) {
-        (isRunning, isClosing, life) = (true, false, life + 1)
+        (isRunning, isClosing, incarnation) = (true, false, incarnation + 1)
         (registers, applied, tip, installing) = (Registers(), 0, nil, nil)
         (wakesAt, isDiskBusy, effectsLeft, isSaveWanted) = (nil, false, nil, false)
         storage = RaftStorage(group: SimulatedRaft.group, segmentBytes: Limits.stateSegmentBytesMinimum)
@@ -77,7 +78,7 @@ final class SimulatedRaft {
     /// Whatever it was doing ends here.
     func end(random: inout SeededRandom) {
         guard isRunning else { return }
-        (isRunning, core, life) = (false, nil, life + 1)
+        (isRunning, core, incarnation) = (false, nil, incarnation + 1)
         queue.forget()
         if crash.power != nil { disk.losePower(random: &random) }
     }
@@ -131,20 +132,24 @@ final class SimulatedRaft {
         var isGoing = true
         while isGoing, !isClosing {
             core?.flush(at: now)
-            var isImageWanted = false
+            var isSnapshotWanted = false
             var effects: [RaftStorage.Effect] = []
-            let given = core?.take() ?? []
+            let given = core?.takeEffects() ?? []
             for effect in given {
                 guard goesOn() else { return }
-                if case .imageWanted = effect { isImageWanted = true } else { carryOut(effect, &effects) }
+                if case .snapshotWanted = effect {
+                    isSnapshotWanted = true
+                } else {
+                    carryOut(effect, &effects)
+                }
             }
-            if isImageWanted { core?.give(state: registers.bytes) }
+            if isSnapshotWanted { core?.provideSnapshot(state: registers.bytes) }
             storage.flush(at: now, &effects)
             isGoing = !given.isEmpty || !effects.isEmpty
             carryOut(effects, at: now)
             if !isGoing, isSaveWanted, let core {
                 (isSaveWanted, isGoing) = (false, true)
-                storage.save(core.memory(state: registers.bytes))
+                storage.save(core.persistentState(state: registers.bytes))
             }
         }
     }
@@ -161,23 +166,23 @@ final class SimulatedRaft {
             if !isRepeated { registers.apply(entry) }
             applied = index
             ledger.see(index, entry, isRepeated: isRepeated, registers, of: self)
-        case .leads(let term):
+        case .becameLeader(let term):
             ledger.see(leaderOf: term, self)
             var all = registers
-            for entry in core?.entries(behind: applied) ?? [] { all.apply(entry) }
+            for entry in core?.entries(after: applied) ?? [] { all.apply(entry) }
             tip = all
-        case .follows: tip = nil
+        case .becameFollower: tip = nil
         case .execute(let tag, let request):
             guard let (changes, answer) = tip?.run(request) else { return }
             tip?.apply(changes)
             core?.propose(tag, changes: changes, answer: answer)
         case .answered(let number, let answer): outputs.append(.answered(number, answer))
         case .readable(let ids): outputs.append(.readable(ids))
-        case .install(let image):
-            installing = image
-            storage.install(image)
+        case .install(let snapshot):
+            installing = snapshot
+            storage.install(snapshot)
         case .fault(let text): ledger.report("replica \(index): \(text)")
-        case .imageWanted, .dropped: break
+        case .snapshotWanted, .truncated: break
         }
     }
 
@@ -186,16 +191,16 @@ final class SimulatedRaft {
             guard goesOn() else { return }
             switch effect {
             case .perform(let job): queue.add(job)
-            case .opened(let memory, let records): open(memory, records, at: now)
+            case .opened(let persistentState, let records): open(persistentState, records, at: now)
             case .refused(let reason): ledger.report("replica \(index) doesn't open its log: \(reason)")
             case .gapped: ledger.report("replica \(index) can't read its log")
             case .persisted(let through): core?.persisted(through: through, at: now)
             case .saveWanted: isSaveWanted = true
             case .saved(let through): core?.compact(through: through)
             case .installed:
-                guard let image = installing else { return }
+                guard let snapshot = installing else { return }
                 installing = nil
-                (registers, applied) = (Registers(image.state), image.last.index)
+                (registers, applied) = (Registers(snapshot.state), snapshot.lastIncluded.index)
                 ledger.see(applied, registers, of: self)
                 core?.installed(at: now)
             case .closed: outputs.append(.closed)
@@ -205,11 +210,13 @@ final class SimulatedRaft {
         }
     }
 
-    private func open(_ memory: RaftMemory, _ records: UInt64, at now: MonotonicTime) {
-        (registers, applied) = (Registers(memory.image.state), memory.image.last.index)
+    private func open(_ persistentState: PersistentState, _ records: UInt64, at now: MonotonicTime) {
+        (registers, applied) = (
+            Registers(persistentState.snapshot.state), persistentState.snapshot.lastIncluded.index
+        )
         var core = RaftCore(
-            configuration, memory: memory, records: records, forming: members, at: now,
-            dice: UInt64(index + 1) &* 0x9E37_79B9_7F4A_7C15 ^ life << 32)
+            configuration, persistentState: persistentState, records: records, forming: members, at: now,
+            randomState: UInt64(index + 1) &* 0x9E37_79B9_7F4A_7C15 ^ incarnation << 32)
         core.mutant = mutant
         self.core = core
     }

@@ -209,29 +209,29 @@ struct SimpleReply {
 
     /// Nil: not all of them are there yet.
     static func all(_ bytes: [UInt8], count: Int) -> [SimpleReply]? {
-        var place = 0
+        var offset = 0
         var replies: [SimpleReply] = []
         for _ in 0..<count {
-            guard let reply = one(bytes, &place) else { return nil }
+            guard let reply = one(bytes, &offset) else { return nil }
             replies.append(reply)
         }
         return replies
     }
 
-    private static func one(_ bytes: [UInt8], _ place: inout Int) -> SimpleReply? {
-        guard let end = bytes[place...].firstIndex(of: 13), end + 1 < bytes.count else { return nil }
-        let (kind, line) = (bytes[place], String(decoding: bytes[place + 1..<end], as: UTF8.self))
-        place = end + 2
+    private static func one(_ bytes: [UInt8], _ offset: inout Int) -> SimpleReply? {
+        guard let end = bytes[offset...].firstIndex(of: 13), end + 1 < bytes.count else { return nil }
+        let (kind, line) = (bytes[offset], String(decoding: bytes[offset + 1..<end], as: UTF8.self))
+        offset = end + 2
         let count = Int(line) ?? 0
         switch kind {
         case UInt8(ascii: "$") where count >= 0:
-            guard place + count + 2 <= bytes.count else { return nil }
-            defer { place += count + 2 }
-            return SimpleReply(text: String(decoding: bytes[place..<place + count], as: UTF8.self))
+            guard offset + count + 2 <= bytes.count else { return nil }
+            defer { offset += count + 2 }
+            return SimpleReply(text: String(decoding: bytes[offset..<offset + count], as: UTF8.self))
         case UInt8(ascii: "*") where count >= 0:
             var reply = SimpleReply()
             for _ in 0..<count {
-                guard let part = one(bytes, &place) else { return nil }
+                guard let part = one(bytes, &offset) else { return nil }
                 reply.parts.append(part)
             }
             return reply

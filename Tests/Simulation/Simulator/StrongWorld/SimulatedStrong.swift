@@ -11,7 +11,7 @@ final class SimulatedStrong {
     /// Nil while the process is away.
     private var replica: StrongReplica?
     /// Begins with each start and each end.
-    private(set) var life = 0
+    private(set) var incarnation = 0
     private(set) var failure: String?
     private(set) var replies: [ClientID: [UInt8]] = [:]
     private(set) var closed: Set<ClientID> = []
@@ -39,8 +39,8 @@ final class SimulatedStrong {
             founds: index == 0 ? 77 : nil,
             server: StateConfiguration(), voters: voters, seed: UInt64(index) &* 0x9E37_79B9 + 5,
             segmentBytes: Limits.stateSegmentBytesMinimum)
-        settings.core.heartbeat = .milliseconds(50)
-        settings.core.election = .milliseconds(200)
+        settings.core.heartbeatInterval = .milliseconds(50)
+        settings.core.electionTimeout = .milliseconds(200)
         settings.core.entriesKept = 20
         settings.core.batchBytes = 400
         settings.server.largeElements = 50
@@ -52,18 +52,18 @@ final class SimulatedStrong {
     var isRunning: Bool { replica != nil }
     var instance: InstanceID {
         InstanceID(
-            [UInt8](repeating: UInt8(index), count: 8) + Array(repeating: UInt8(life & 255), count: 8))!
+            [UInt8](repeating: UInt8(index), count: 8) + Array(repeating: UInt8(incarnation & 255), count: 8))!
     }
     var digest: [UInt8] { replica?.server.keyspace.digest() ?? [] }
     var isServing: Bool { replica?.isServing ?? false }
     var position: UInt64 { replica?.position ?? 0 }
-    var isLeading: Bool { replica?.core?.isLeading ?? false }
+    var isLeading: Bool { replica?.core?.isLeader ?? false }
 
     /// For a report of what is wrong.
     var status: String { replica?.status ?? "away" }
 
     func start(at time: MonotonicTime) {
-        life += 1
+        incarnation += 1
         let now = clock.now(at: time)
         replica = StrongReplica(settings, at: now)
         pulse = nil
@@ -74,7 +74,7 @@ final class SimulatedStrong {
 
     func end(power: UInt64?) {
         replica = nil
-        life += 1
+        incarnation += 1
         queue.forget()
         (replies, closed, outbox) = ([:], [], [])
         guard let power else { return }

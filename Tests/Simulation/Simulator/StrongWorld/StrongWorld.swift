@@ -14,14 +14,14 @@ package final class StrongWorld {
     enum Event {
         case step(Int)
         case start(Int)
-        case wake(Int, life: Int)
-        case disk(Int, life: Int)
+        case wake(Int, incarnation: Int)
+        case disk(Int, incarnation: Int)
         case up(Int, Int)
         case breaks(Int, Int, session: UInt64)
         case message(from: Int, to: Int, session: UInt64, [UInt8])
         case client(Int)
         case timeout(Int, turn: Int)
-        case beat(Int, life: Int)
+        case beat(Int, incarnation: Int)
     }
 
     package struct Counts: Sendable {
@@ -112,7 +112,9 @@ package final class StrongWorld {
 
     private func handle(_ event: Event, due time: MonotonicTime) {
         if let replica = subject(event), now < replica.pausedUntil {
-            if case .wake(_, let life) = event, life == replica.life { replica.wakesAt = replica.pausedUntil }
+            if case .wake(_, let incarnation) = event, incarnation == replica.incarnation {
+                replica.wakesAt = replica.pausedUntil
+            }
             return queue.add(event, at: replica.pausedUntil)
         }
         trace.mix(now.nanoseconds)
@@ -122,12 +124,12 @@ package final class StrongWorld {
             guard !replicas[index].isRunning else { return }
             touch(index) { $0.start(at: $1) }
             for other in replicas.indices where other != index { queue.add(.up(index, other), at: after(20)) }
-        case .wake(let index, let life):
-            guard replicas[index].life == life, replicas[index].wakesAt == time else { return }
+        case .wake(let index, let incarnation):
+            guard replicas[index].incarnation == incarnation, replicas[index].wakesAt == time else { return }
             replicas[index].wakesAt = nil
             touch(index) { $0.turn(at: $1) { _, _, _ in } }
-        case .disk(let index, let life):
-            guard replicas[index].life == life else { return }
+        case .disk(let index, let incarnation):
+            guard replicas[index].incarnation == incarnation else { return }
             replicas[index].isDiskBusy = false
             touch(index) { $0.stepDisk(at: $1) }
         case .up(let one, let other): connect(one, other)
@@ -140,12 +142,12 @@ package final class StrongWorld {
             touch(to) { $0.turn(at: $1) { $0.received(bytes, from: sender, at: $1, effects: &$2) } }
         case .client(let index): act(index)
         case .timeout(let index, let turn): giveUp(index, turn)
-        case .beat(let index, let life):
+        case .beat(let index, let incarnation):
             let replica = replicas[index]
-            guard replica.life == life, now < replica.worksUntil else { return }
+            guard replica.incarnation == incarnation, now < replica.worksUntil else { return }
             replica.beat(at: now)
             carryMessages(of: replica)
-            queue.add(event, at: now + replica.settings.core.heartbeat)
+            queue.add(event, at: now + replica.settings.core.heartbeatInterval)
         }
     }
 
@@ -171,14 +173,14 @@ package final class StrongWorld {
     private func schedule(_ replica: SimulatedStrong) {
         if !replica.isDiskBusy, !replica.queue.isIdle {
             replica.isDiskBusy = true
-            queue.add(.disk(replica.index, life: replica.life), at: now + replica.queue.span)
+            queue.add(.disk(replica.index, incarnation: replica.incarnation), at: now + replica.queue.span)
         }
         guard let deadline = replica.deadline(at: now) else { return }
         let soonest = now + MonotonicTime.Span(nanoseconds: 100_000)
         let time = max(replica.clock.time(of: deadline, after: now), soonest)
         if let wakesAt = replica.wakesAt, wakesAt <= time { return }
         replica.wakesAt = time
-        queue.add(.wake(replica.index, life: replica.life), at: time)
+        queue.add(.wake(replica.index, incarnation: replica.incarnation), at: time)
     }
 
     // MARK: Sessions: nothing is lost or overtaken in one, until it breaks
@@ -265,7 +267,8 @@ package final class StrongWorld {
     private func work(_ index: Int, _ span: UInt64) {
         let replica = replicas[index]
         (replica.worksSince, replica.worksUntil, replica.pausedUntil) = (now, after(span), after(span))
-        queue.add(.beat(index, life: replica.life), at: now + replica.settings.core.heartbeat)
+        queue.add(
+            .beat(index, incarnation: replica.incarnation), at: now + replica.settings.core.heartbeatInterval)
     }
 
     private func crash(_ index: Int, _ effects: Int, _ power: UInt64?, _ down: UInt64) {

@@ -77,8 +77,8 @@ enum GroupProperties {
         GroupRequest(seen: 0, calls: []).encoded(),
         GroupRequest.encoded([done, waiting]),
         GroupChanges(time: WallTime(milliseconds: -5), mutations: mutations).encoded(),
-        GroupGreeting(group: 9, node: RaftNodeID(7), life: 300, known: 2, isGuest: true).encoded(),
-        GroupGreeting(group: 9, node: RaftNodeID(8), life: 1, isWitness: true).encoded(),
+        GroupGreeting(group: 9, node: RaftNodeID(7), incarnation: 300, known: 2, isGuest: true).encoded(),
+        GroupGreeting(group: 9, node: RaftNodeID(8), incarnation: 1, isWitness: true).encoded(),
     ]
 
     private static let plain = GroupCalls(

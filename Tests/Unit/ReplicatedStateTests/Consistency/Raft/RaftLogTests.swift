@@ -22,17 +22,17 @@ struct RaftLogTests {
         for record in RaftProperties.records {
             #expect(try RaftRecord(type: record.type, record.encoded()) == record)
         }
-        let memory = RaftProperties.remembered
-        #expect(try RaftMemory(encoded: memory.encoded()) == memory)
+        let persistentState = RaftProperties.remembered
+        #expect(try PersistentState(encoded: persistentState.encoded()) == persistentState)
     }
 
     @Test("the later record in the file counts, whatever its term")
     func laterRecordCounts() {
-        var memory = RaftMemory()
+        var persistentState = PersistentState()
         let records = [(1, 1), (2, 3), (3, 3), (2, 2)] as [(UInt64, UInt64)]
-        let areTaken = records.map { memory.add(.entry(index: $0, entry($1))) }
-        #expect(areTaken.allSatisfy { $0 } && memory.entries.map(\.term) == [1, 2])
-        let isGapTaken = memory.add(.entry(index: 4, entry(3)))
+        let areTaken = records.map { persistentState.add(.entry(index: $0, entry($1))) }
+        #expect(areTaken.allSatisfy { $0 } && persistentState.entries.map(\.term) == [1, 2])
+        let isGapTaken = persistentState.add(.entry(index: 4, entry(3)))
         #expect(!isGapTaken)
     }
 
@@ -40,28 +40,32 @@ struct RaftLogTests {
     @Test("an entry of an earlier term is committed only with one of the leader's own behind it")
     func earlierTerms() {
         let ids = (1...3).map { RaftNodeID(UInt64($0)) }
-        var memory = RaftMemory()
-        memory.image.members = RaftMembership(voters: ids)
-        memory.entries = [entry(1), entry(2)]
-        memory.promise.term = 3
+        var persistentState = PersistentState()
+        persistentState.snapshot.members = RaftMembership(voters: ids)
+        persistentState.entries = [entry(1), entry(2)]
+        persistentState.hardState.currentTerm = 3
         for (mutant, expected) in [(.none, 0), (.commitsOldTerm, 2)] as [(RaftMutant, UInt64)] {
             var now = MonotonicTime(nanoseconds: 1_000_000_000)
-            var core = RaftCore(RaftConfiguration(id: ids[0]), memory: memory, records: 0, at: now, dice: 1)
+            var core = RaftCore(
+                RaftConfiguration(id: ids[0]), persistentState: persistentState, records: 0, at: now,
+                randomState: 1)
             core.mutant = mutant
             now = now + .seconds(1)
             core.handleDeadline(at: now)
-            for (term, isTrial) in [(3, true), (4, false)] as [(UInt64, Bool)] {
+            for (term, isPreVote) in [(3, true), (4, false)] as [(UInt64, Bool)] {
                 core.receive(
-                    .init(term: term, .vote(.init(isTrial: isTrial, isGranted: true))), from: ids[1], at: now)
+                    .init(term: term, .requestVoteReply(.init(isPreVote: isPreVote, isGranted: true))),
+                    from: ids[1], at: now)
                 core.persisted(through: term * 10, at: now)
             }
-            let (isLeading, last) = (core.isLeading, core.last)
+            let (isLeading, last) = (core.isLeader, core.last)
             #expect(isLeading && last == RaftPosition(index: 3, term: 4))
             for (index, commit) in [(2, expected), (3, 3)] as [(UInt64, UInt64)] {
                 core.receive(
-                    .init(term: 4, .appended(.init(round: 0, outcome: .matches(index)))), from: ids[1],
+                    .init(term: 4, .appendEntriesReply(.init(round: 0, outcome: .matches(index)))),
+                    from: ids[1],
                     at: now)
-                #expect(core.commit == commit)
+                #expect(core.commitIndex == commit)
             }
         }
     }
@@ -73,34 +77,36 @@ struct RaftLogTests {
         let ids = (0...5).map { RaftNodeID(UInt64($0)) }
         let has = { (reached: [UInt64]) in { (id: RaftNodeID) in reached[Int(id.number)] } }
         let three = RaftMembership(voters: Array(ids[0...2]))
-        #expect(three.agreedByElectors(has([9, 5, 1])) == 5)
+        #expect(three.electionQuorumValue(has([9, 5, 1])) == 5)
         let joint = RaftMembership(voters: Array(ids[2...4]), outgoing: Array(ids[0...2]))
-        #expect(joint.agreedByElectors(has([9, 3, 1, 8, 7])) == 3)
+        #expect(joint.electionQuorumValue(has([9, 3, 1, 8, 7])) == 3)
         let both = RaftMembership(voters: [ids[0], ids[1]], witness: ids[2])
-        #expect(both.agreedByKeepers(has([9, 4, 9])) == 4 && both.agreedByElectors(has([9, 4, 9])) == 9)
+        #expect(
+            both.commitQuorumValue(has([9, 4, 9])) == 4 && both.electionQuorumValue(has([9, 4, 9])) == 9)
         let one = RaftMembership(voters: [ids[0]], learners: [ids[1]], witness: ids[2])
-        #expect(one.agreedByKeepers(has([9, 4, 6])) == 6 && one.agreedByElectors(has([9, 4, 6])) == 6)
+        #expect(one.commitQuorumValue(has([9, 4, 6])) == 6 && one.electionQuorumValue(has([9, 4, 6])) == 6)
     }
 
     @Test("a request runs once, in the order of its replica, and its answer stays until that has it")
     func sessions() {
         var sessions = RaftSessions()
-        let tag = { (number: UInt64, settled: UInt64, life: UInt64) in
-            RaftTag(node: RaftProperties.node, life: life, number: number, settled: settled)
+        let tag = { (number: UInt64, settled: UInt64, incarnation: UInt64) in
+            RaftRequestID(
+                node: RaftProperties.node, incarnation: incarnation, number: number, settled: settled)
         }
-        #expect(sessions.standing(of: tag(2, 0, 1)) == .dropped)
+        #expect(sessions.status(of: tag(2, 0, 1)) == .dropped)
         let first = [tag(1, 0, 1), tag(2, 0, 1), tag(2, 0, 1)].map {
             sessions.add($0, answer: [UInt8($0.number)])
         }
         #expect(first == [true, true, false])
-        #expect(sessions.standing(of: tag(1, 0, 1)) == .answered([1]))
+        #expect(sessions.status(of: tag(1, 0, 1)) == .answered([1]))
         sessions.add(tag(3, 1, 1), answer: [3])
-        #expect(sessions.standing(of: tag(1, 0, 1)) == .dropped)
-        #expect(sessions.standing(of: tag(2, 1, 1)) == .answered([2]))
+        #expect(sessions.status(of: tag(1, 0, 1)) == .dropped)
+        #expect(sessions.status(of: tag(2, 1, 1)) == .answered([2]))
         // Given up: 4 and 5.
-        #expect(sessions.standing(of: tag(6, 5, 1)) == .next)
+        #expect(sessions.status(of: tag(6, 5, 1)) == .next)
         sessions.add(tag(1, 0, 2), answer: [])
-        #expect(sessions.standing(of: tag(4, 3, 1)) == .dropped, "an earlier life's request comes late")
+        #expect(sessions.status(of: tag(4, 3, 1)) == .dropped, "an earlier life's request comes late")
     }
 
     @Test("a log that was cut and compacted still knows its members")
@@ -110,7 +116,7 @@ struct RaftLogTests {
         for entry in [entry(1), RaftEntry(term: 1, .members(second)), entry(2)] { log.append(entry) }
         #expect(log.members == second && log.members(at: 1) == first)
         var cut = log
-        cut.cut(from: 2)
+        cut.truncate(from: 2)
         #expect(cut.members == first && cut.last == RaftPosition(index: 1, term: 1))
         log.compact(through: 2)
         #expect(

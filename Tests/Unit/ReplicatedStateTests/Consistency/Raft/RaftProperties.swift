@@ -6,7 +6,7 @@ import SeededInput
 
 enum RaftProperties {
     static let all: [Mutations.Property] = [
-        ("raft-message", message), ("raft-record", record), ("raft-memory", memory),
+        ("raft-message", message), ("raft-record", record), ("raft-memory", persistentState),
     ]
 
     /// What is read is written as the same bytes.
@@ -22,56 +22,63 @@ enum RaftProperties {
         }
     }
 
-    @Sendable static func memory(_ bytes: [UInt8]) {
-        guard let memory = try? RaftMemory(encoded: bytes) else { return }
-        precondition(memory.encoded() == bytes)
+    @Sendable static func persistentState(_ bytes: [UInt8]) {
+        guard let persistentState = try? PersistentState(encoded: bytes) else { return }
+        precondition(persistentState.encoded() == bytes)
     }
 
     static let seeds: [[UInt8]] =
         messages.map { $0.encoded() } + records.map { $0.encoded() } + [remembered.encoded()]
 
     static let node = RaftNodeID(7)
-    static let tag = RaftTag(node: node, life: 3, number: 300, settled: 299)
+    static let tag = RaftRequestID(node: node, incarnation: 3, number: 300, settled: 299)
     static let members = RaftMembership(
         voters: [RaftNodeID(1), RaftNodeID(2)], outgoing: [RaftNodeID(1)], learners: [RaftNodeID(5)])
     static let entries = [
-        RaftEntry(term: 2, .start), RaftEntry(term: 2, .members(members)),
+        RaftEntry(term: 2, .noOp), RaftEntry(term: 2, .members(members)),
         RaftEntry(term: 200, .changes(tag, [1, 2, 3], answer: [4])),
     ]
     private static let position = RaftPosition(index: 1_000, term: 200)
-    private static let image = RaftImageID(last: position, bytes: 10, checksum: 0xDEAD_BEEF)
+    private static let snapshot = RaftSnapshotID(lastIncluded: position, bytes: 10, checksum: 0xDEAD_BEEF)
 
     static let messages: [RaftMessage] = [
-        .init(term: 1, .term), .init(term: 2, .takeOver),
-        .init(term: 3, .ask(.init(last: position, isTrial: true, isWanted: false))),
-        .init(term: 3, .vote(.init(isTrial: false, isGranted: true))),
-        .init(term: 200, .append(.init(previous: position, commit: 999, round: 5, entries: entries))),
-        .init(term: 200, .appended(.init(round: 5, outcome: .matches(1_003)))),
-        .init(term: 200, .appended(.init(round: 5, outcome: .differs(previous: 1_000, meeting: position)))),
-        .init(term: 200, .readAsked(.max)), .init(term: 200, .readAnswered(1, index: 1_003)),
+        .init(term: 1, .term), .init(term: 2, .timeoutNow),
+        .init(term: 3, .requestVote(.init(last: position, isPreVote: true, isLeadershipTransfer: false))),
+        .init(term: 3, .requestVoteReply(.init(isPreVote: false, isGranted: true))),
+        .init(
+            term: 200,
+            .appendEntries(.init(previous: position, leaderCommit: 999, round: 5, entries: entries))),
+        .init(term: 200, .appendEntriesReply(.init(round: 5, outcome: .matches(1_003)))),
+        .init(
+            term: 200,
+            .appendEntriesReply(.init(round: 5, outcome: .differs(previous: 1_000, matchHint: position)))),
+        .init(term: 200, .readIndex(.max)), .init(term: 200, .readIndexReply(1, index: 1_003)),
         .init(term: 200, .committed(1_003)),
         .init(term: 200, .request(tag, Array("SET a b".utf8))),
-        .init(term: 200, .piece(.init(image: image, offset: 4, round: 6, bytes: [1, 2, 3, 4, 5, 6]))),
-        .init(term: 200, .pieceTaken(image, offset: 10)),
+        .init(
+            term: 200,
+            .installSnapshot(.init(snapshot: snapshot, offset: 4, round: 6, bytes: [1, 2, 3, 4, 5, 6]))),
+        .init(term: 200, .installSnapshotReply(snapshot, offset: 10)),
     ]
 
     static let records: [RaftRecord] = [
-        .entry(index: 1_001, entries[2]), .begin(position, members), .promise(promise),
+        .entry(index: 1_001, entries[2]), .begin(position, members), .hardState(hardState),
     ]
 
-    static var promise: RaftPromise {
-        var promise = RaftPromise()
-        (promise.term, promise.vote, promise.life) = (200, node, 3)
-        return promise
+    static var hardState: HardState {
+        var hardState = HardState()
+        (hardState.currentTerm, hardState.votedFor, hardState.incarnation) = (200, node, 3)
+        return hardState
     }
 
-    static var remembered: RaftMemory {
-        var memory = RaftMemory()
+    static var remembered: PersistentState {
+        var persistentState = PersistentState()
         var sessions = RaftSessions()
         sessions.add(tag, answer: [9, 9])
-        memory.promise = promise
-        memory.image = RaftImage(last: position, members: members, sessions: sessions, state: [1, 2, 3])
-        memory.entries = entries
-        return memory
+        persistentState.hardState = hardState
+        persistentState.snapshot = RaftSnapshot(
+            lastIncluded: position, members: members, sessions: sessions, state: [1, 2, 3])
+        persistentState.entries = entries
+        return persistentState
     }
 }

@@ -4,7 +4,7 @@ import Primitives
 
 extension Keyspace {
     /// - Parameter take: is given pieces of mutations, of which one is larger only where a single element is.
-    func image(atMost bytes: Int, _ take: ([Mutation]) -> Void) {
+    func snapshot(atMost bytes: Int, _ take: ([Mutation]) -> Void) {
         var piece: [Mutation] = []
         var size = 0
         func add(_ mutation: Mutation) {
@@ -18,32 +18,32 @@ extension Keyspace {
         for (number, database) in databases.enumerated() {
             for index in 0..<database.items.count {
                 let entry = database.items[index]
-                Keyspace.image(of: entry.value.value, Keyspace.stored(entry.key, in: number), add)
+                Keyspace.snapshot(of: entry.value.value, Keyspace.stored(entry.key, in: number), add)
                 guard entry.value.expiry != Item.never else { continue }
                 add(
                     .setExpiry(
                         Keyspace.stored(entry.key, in: number), WallTime(milliseconds: entry.value.expiry)))
             }
         }
-        for mutation in catalog.image { add(mutation) }
+        for mutation in catalog.snapshot { add(mutation) }
         if !piece.isEmpty { take(piece) }
     }
 
-    private static func image(of value: Value, _ key: ByteString, _ add: (Mutation) -> Void) {
+    private static func snapshot(of value: Value, _ key: ByteString, _ add: (Mutation) -> Void) {
         switch value {
         case .integer, .text, .raw: add(.setString(key, value.string ?? .empty))
         case .list(let list):
-            for place in 0..<list.ring.count {
-                add(.insertElements(key, index: place, [list.ring[place]]))
+            for offset in 0..<list.ring.count {
+                add(.insertElements(key, index: offset, [list.ring[offset]]))
             }
         case .hash(let hash):
             for entry in hash.table.entries { add(.setField(key, field: entry.key, entry.value)) }
-        case .set(let set): for place in 0..<set.count { add(.addMember(key, set[place])) }
+        case .set(let set): for offset in 0..<set.count { add(.addMember(key, set[offset])) }
         case .sorted(let sorted):
             for entry in sorted.table.entries { add(.setScore(key, member: entry.key, entry.value)) }
         case .stream(let stream):
-            for place in 0..<stream.count {
-                add(.setEntry(key, id: stream[place].id.bytes, StreamWords.packed(stream[place].words)))
+            for offset in 0..<stream.count {
+                add(.setEntry(key, id: stream[offset].id.bytes, StreamWords.packed(stream[offset].words)))
             }
             for mutation in stream.beyondEntries(of: key) { add(mutation) }
         }

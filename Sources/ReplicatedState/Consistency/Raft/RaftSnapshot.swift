@@ -2,22 +2,22 @@
 
 import Primitives
 
-/// What a snapshot stands for. `state` is the owner's.
-package struct RaftImage: Hashable, Sendable {
-    package var last: RaftPosition
+/// The state machine and the client sessions at one entry. `state` is opaque to Raft.
+package struct RaftSnapshot: Hashable, Sendable {
+    package var lastIncluded: RaftPosition
     package var members: RaftMembership
     var sessions: RaftSessions
     package var state: [UInt8]
 
     package init() {
-        last = RaftPosition()
+        lastIncluded = RaftPosition()
         members = RaftMembership()
         sessions = RaftSessions()
         state = []
     }
 
-    init(last: RaftPosition, members: RaftMembership, sessions: RaftSessions, state: [UInt8]) {
-        self.last = last
+    init(lastIncluded: RaftPosition, members: RaftMembership, sessions: RaftSessions, state: [UInt8]) {
+        self.lastIncluded = lastIncluded
         self.members = members
         self.sessions = sessions
         self.state = state
@@ -27,13 +27,13 @@ package struct RaftImage: Hashable, Sendable {
 
     func encoded() -> [UInt8] {
         var out = CompactWriter()
-        out.byte(RaftImage.version)
-        last.encode(into: &out)
+        out.byte(RaftSnapshot.version)
+        lastIncluded.encode(into: &out)
         members.encode(into: &out)
         out.unsigned(UInt64(sessions.rows.count))
         for row in sessions.rows {
             out.fixed(row.node.number)
-            for number in [row.life, row.settled, UInt64(row.answers.count)] { out.unsigned(number) }
+            for number in [row.incarnation, row.settled, UInt64(row.answers.count)] { out.unsigned(number) }
             for answer in row.answers {
                 out.unsigned(UInt64(answer.count))
                 out.bytes += answer
@@ -46,8 +46,8 @@ package struct RaftImage: Hashable, Sendable {
     init(encoded bytes: [UInt8]) throws(CompactError) {
         var reader = CompactReader(bytes)
         let version = try reader.byte()
-        guard version == RaftImage.version else { throw .unknown(what: "version", value: UInt64(version)) }
-        last = try RaftPosition(from: &reader)
+        guard version == RaftSnapshot.version else { throw .unknown(what: "version", value: UInt64(version)) }
+        lastIncluded = try RaftPosition(from: &reader)
         members = try RaftMembership(from: &reader)
         sessions = RaftSessions()
         for _ in 0..<(try reader.count(of: "sessions", least: 11)) {
@@ -55,29 +55,30 @@ package struct RaftImage: Hashable, Sendable {
             guard sessions.rows.last.map({ $0.node < node }) ?? true else {
                 throw .notCanonical(at: reader.offset)
             }
-            let (life, settled) = (try reader.unsigned(), try reader.index())
+            let (incarnation, settled) = (try reader.unsigned(), try reader.index())
             var answers: [[UInt8]] = []
             for _ in 0..<(try reader.count(of: "answers")) {
                 answers.append(try reader.take(try reader.count(of: "bytes")))
             }
-            sessions.rows.append(.init(node: node, life: life, settled: settled, answers: answers))
+            sessions.rows.append(
+                .init(node: node, incarnation: incarnation, settled: settled, answers: answers))
         }
         state = try reader.take(reader.remaining)
     }
 }
 
-/// What one record of a replica's log says.
+/// One record on a replica's disk.
 package enum RaftRecord: Hashable, Sendable {
-    /// Takes the place of what was at `index`, and of all behind it.
+    /// Replaces what was at `index`, and of all after it.
     case entry(index: UInt64, RaftEntry)
-    case promise(RaftPromise)
-    /// The log begins anew behind this position: a group forms, or a witness moves on.
+    case hardState(HardState)
+    /// The log begins anew after this position: a group forms, or a witness moves on.
     case begin(RaftPosition, RaftMembership)
 
     var type: UInt8 {
         switch self {
         case .entry: 1
-        case .promise: 2
+        case .hardState: 2
         case .begin: 3
         }
     }
@@ -88,7 +89,7 @@ package enum RaftRecord: Hashable, Sendable {
         case .entry(let index, let entry):
             out.unsigned(index)
             entry.encode(into: &out)
-        case .promise(let promise): promise.encode(into: &out)
+        case .hardState(let hardState): hardState.encode(into: &out)
         case .begin(let position, let members):
             position.encode(into: &out)
             members.encode(into: &out)
@@ -100,7 +101,7 @@ package enum RaftRecord: Hashable, Sendable {
         var reader = CompactReader(bytes)
         switch type {
         case 1: self = .entry(index: try reader.index(), try RaftEntry(from: &reader))
-        case 2: self = .promise(try RaftPromise(from: &reader))
+        case 2: self = .hardState(try HardState(from: &reader))
         case 3: self = .begin(try RaftPosition(from: &reader), try RaftMembership(from: &reader))
         default: throw .unknown(what: "record", value: UInt64(type))
         }
@@ -108,35 +109,35 @@ package enum RaftRecord: Hashable, Sendable {
     }
 }
 
-extension RaftPromise {
+extension HardState {
     func encode(into out: inout CompactWriter) {
-        out.unsigned(term)
-        out.unsigned(life)
+        out.unsigned(currentTerm)
+        out.unsigned(incarnation)
         out.fixed(group)
-        out.byte(vote == nil ? 0 : 1)
-        if let vote { out.fixed(vote.number) }
+        out.byte(votedFor == nil ? 0 : 1)
+        if let votedFor { out.fixed(votedFor.number) }
     }
 
     init(from reader: inout CompactReader) throws(CompactError) {
-        term = try reader.unsigned()
-        life = try reader.unsigned()
+        currentTerm = try reader.unsigned()
+        incarnation = try reader.unsigned()
         group = try reader.fixed()
-        vote = try reader.flags(1) == 1 ? try RaftNodeID(from: &reader) : nil
+        votedFor = try reader.flags(1) == 1 ? try RaftNodeID(from: &reader) : nil
     }
 }
 
-/// What a replica remembers: its promise, an image, and the entries behind that, applied or not.
-package struct RaftMemory: Hashable, Sendable {
-    package var promise = RaftPromise()
-    package var image = RaftImage()
+/// A replica's state on disk: its hard state, a snapshot, and the entries after that, applied or not.
+package struct PersistentState: Hashable, Sendable {
+    package var hardState = HardState()
+    package var snapshot = RaftSnapshot()
     package var entries: [RaftEntry] = []
 
     package init() {}
 
     func encoded() -> [UInt8] {
         var out = CompactWriter()
-        promise.encode(into: &out)
-        let bytes = image.encoded()
+        hardState.encode(into: &out)
+        let bytes = snapshot.encoded()
         out.unsigned(UInt64(bytes.count))
         out.bytes += bytes
         for entry in entries { entry.encode(into: &out) }
@@ -145,25 +146,26 @@ package struct RaftMemory: Hashable, Sendable {
 
     init(encoded bytes: [UInt8]) throws(CompactError) {
         var reader = CompactReader(bytes)
-        promise = try RaftPromise(from: &reader)
-        image = try RaftImage(encoded: try reader.take(try reader.count(of: "bytes")))
+        hardState = try HardState(from: &reader)
+        snapshot = try RaftSnapshot(encoded: try reader.take(try reader.count(of: "bytes")))
         while reader.remaining > 0 { entries.append(try RaftEntry(from: &reader)) }
     }
 
     /// Takes the next record of the file. False: there is a gap before it.
     mutating func add(_ record: RaftRecord, isByTerm: Bool = false) -> Bool {
         switch record {
-        case .promise(let promise): self.promise = promise
+        case .hardState(let hardState): self.hardState = hardState
         case .begin(let position, let members):
-            image = RaftImage(last: position, members: members, sessions: image.sessions, state: image.state)
+            snapshot = RaftSnapshot(
+                lastIncluded: position, members: members, sessions: snapshot.sessions, state: snapshot.state)
             entries = []
         case .entry(let index, let entry):
-            // An entry that the image includes already.
-            guard index > image.last.index else { break }
-            let place = Int(index - image.last.index - 1)
-            guard place <= entries.count else { return false }
-            if isByTerm, place < entries.count, entries[place].term > entry.term { break }
-            entries.removeLast(entries.count - place)
+            // An entry that the snapshot includes already.
+            guard index > snapshot.lastIncluded.index else { break }
+            let offset = Int(index - snapshot.lastIncluded.index - 1)
+            guard offset <= entries.count else { return false }
+            if isByTerm, offset < entries.count, entries[offset].term > entry.term { break }
+            entries.removeLast(entries.count - offset)
             entries.append(entry)
         }
         return true

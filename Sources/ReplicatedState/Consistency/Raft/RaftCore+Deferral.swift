@@ -1,0 +1,54 @@
+// Deferred replication to the followers that a quorum doesn't need.
+//
+// Theory of operation
+//
+//   An entry is committed by a majority. What the other replicas do with it meanwhile costs processor, network and a disk's
+//   sync, of which the clients that wait have nothing; where replicas share a machine it holds up the majority itself. So
+//   only as many are sent an entry at once as it takes, and those whose own clients wait for it. The others get what has
+//   gathered after a moment (`RaftConfiguration.deferral`); so does everybody where the first ones don't answer by then,
+//   and who answers first is the first the next time.
+
+import Primitives
+
+extension RaftCore {
+    /// The indices of the peers whose entries may wait, until `leaderState.deferredUntil`.
+    mutating func deferPeers(at now: MonotonicTime) -> [Int] {
+        guard let duration = configuration.deferral, let leaderState else { return [] }
+        let peerIndices = deferrablePeers(leaderState)
+        guard !peerIndices.isEmpty else {
+            self.leaderState?.deferredUntil = nil
+            return []
+        }
+        let end = leaderState.deferredUntil ?? now + duration
+        self.leaderState?.deferredUntil = end <= now ? nil : end
+        return end <= now ? [] : peerIndices
+    }
+
+    private func deferrablePeers(_ leaderState: RaftLeaderState) -> [Int] {
+        let members = log.members
+        guard !members.isJoint, members.witness == nil, members.voters.contains(id),
+            leaderState.transfer == nil
+        else { return [] }
+        let voters = leaderState.peers.indices.filter { members.voters.contains(leaderState.peers[$0].id) }
+        // While a voter catches up, the quorum needs all the others.
+        guard voters.allSatisfy({ leaderState.peers[$0].isStreaming }) else { return [] }
+        let order = voters.sorted { one, other in
+            let (one, other) = (leaderState.peers[one], leaderState.peers[other])
+            return (one.isAwaiting ? 1 : 0, one.nextIndex, one.matchIndex) > (
+                other.isAwaiting ? 1 : 0, other.nextIndex, other.matchIndex
+            )
+        }
+        return order.dropFirst(members.voters.count / 2).filter {
+            !leaderState.peers[$0].isAwaiting && leaderState.peers[$0].nextIndex <= log.last.index
+        }
+    }
+}
+
+extension RaftPeer {
+    fileprivate var isStreaming: Bool {
+        if case .streaming = mode { true } else { false }
+    }
+
+    /// Its clients wait for an entry that it hasn't been sent.
+    fileprivate var isAwaiting: Bool { max(requested, awaited) >= nextIndex }
+}

@@ -1,0 +1,140 @@
+// Log compaction, and InstallSnapshot for a follower that needs compacted entries.
+//
+// Theory of operation
+//
+//   The leader asks its owner for the committed state once, keeps it until all that need it have it, and keeps the
+//   entries after it as long. It goes out chunk by chunk; each answer says how much is there, so that a transfer goes
+//   on where it broke off, as long as the leader is the same. The receiver checks the whole, puts it on its disk
+//   in place of all that it had, and only then takes it. Meanwhile it takes no entries and doesn't start
+//   an election.
+
+import Primitives
+
+extension RaftCore {
+    // MARK: The leader
+
+    /// - Parameter state: the owner's, with all that was committed and nothing else.
+    package mutating func provideSnapshot(state: [UInt8]) {
+        guard leaderState != nil, let term = log.term(at: commitIndex) else { return }
+        let last = RaftPosition(index: commitIndex, term: term)
+        let snapshot = RaftSnapshot(
+            lastIncluded: last, members: log.members(at: commitIndex),
+            sessions: mutant == .dropsSessions ? RaftSessions() : sessions, state: state)
+        let bytes = snapshot.encoded()
+        let id = RaftSnapshotID(
+            lastIncluded: last, bytes: UInt64(bytes.count), checksum: CRC32C.checksum(bytes))
+        leaderState?.snapshot = (id, bytes)
+        leaderState?.isSnapshotRequested = false
+    }
+
+    mutating func sendSnapshotChunk(to peerIndex: Int) {
+        guard let leaderState, case .sendingSnapshot(let offset) = leaderState.peers[peerIndex].mode,
+            !leaderState.peers[peerIndex].isAwaitingReply
+        else { return }
+        guard let (id, bytes) = leaderState.snapshot else {
+            guard !leaderState.isSnapshotRequested else { return }
+            self.leaderState?.isSnapshotRequested = true
+            return emit(.snapshotWanted)
+        }
+        self.leaderState?.peers[peerIndex].isAwaitingReply = true
+        self.leaderState?.peers[peerIndex].probeBytes = 0
+        let start = min(Int(offset), bytes.count)
+        let end = min(bytes.count, start + configuration.batchBytes)
+        let chunk = RaftMessage.InstallSnapshot(
+            snapshot: id, offset: UInt64(start), round: leaderState.round, bytes: Array(bytes[start..<end]))
+        send(.installSnapshot(chunk), to: leaderState.peers[peerIndex].id)
+    }
+
+    mutating func handle(
+        _ snapshot: RaftSnapshotID, offset: UInt64, from: RaftNodeID, at now: MonotonicTime
+    ) {
+        guard let peerIndex = leaderState?.peerIndex(of: from) else { return }
+        leaderState?.peers[peerIndex].heardAt = now
+        guard case .sendingSnapshot(let before) = leaderState?.peers[peerIndex].mode,
+            leaderState?.snapshot?.id == snapshot
+        else {
+            return
+        }
+        if mutant == .renewsSnapshots, offset < snapshot.bytes {
+            leaderState?.snapshot = nil
+            leaderState?.peers[peerIndex].mode = .sendingSnapshot(offset: 0)
+        } else {
+            leaderState?.peers[peerIndex].mode = .sendingSnapshot(offset: offset)
+        }
+        // The last chunk is said again with the next heartbeat, until the snapshot is on the disk.
+        leaderState?.peers[peerIndex].isAwaitingReply = offset == before || offset == snapshot.bytes
+    }
+
+    /// The owner's snapshot stands for all up to `index`.
+    package mutating func compact(through index: UInt64, keepsEntries: Bool = true) {
+        var index = min(index, commitIndex)
+        let largest = log.start(ofLast: configuration.bytesKept, through: index)
+        if keepsEntries { index = max(index - min(index, configuration.entriesKept), largest) }
+        if let snapshot = leaderState?.snapshot { index = min(index, snapshot.id.lastIncluded.index) }
+        log.compact(through: index)
+    }
+
+    /// The state that replaces all records on the disk so far, including uncommitted entries.
+    ///
+    /// - Parameter state: the owner's, with all that was committed and nothing else.
+    package func persistentState(state: [UInt8]) -> PersistentState {
+        var persistentState = PersistentState()
+        persistentState.hardState = hardState
+        // A witness commits nothing, and has a position.
+        let index = max(commitIndex, log.base.index)
+        persistentState.snapshot = RaftSnapshot(
+            lastIncluded: RaftPosition(index: index, term: log.term(at: index) ?? 0),
+            members: log.members(at: index),
+            sessions: sessions, state: state)
+        if mutant != .savesCommitted { persistentState.entries = uncommitted }
+        return persistentState
+    }
+
+    // MARK: The receiver
+
+    mutating func handle(_ chunk: RaftMessage.InstallSnapshot, from: RaftNodeID) {
+        guard installing == nil, !configuration.isWitness else { return }
+        let last = chunk.snapshot.lastIncluded
+        if last.index <= commitIndex || log.term(at: last.index) == last.term, mutant != .installsOlder {
+            incomingSnapshot = nil
+            advanceCommitIndex(to: last.index)
+            return acknowledge(last.index, chunk.round, to: from)
+        }
+        if incomingSnapshot?.snapshot != chunk.snapshot { incomingSnapshot = (chunk.snapshot, []) }
+        if let count = incomingSnapshot?.bytes.count, UInt64(count) == chunk.offset {
+            incomingSnapshot?.bytes += chunk.bytes
+        }
+        let offset = UInt64(incomingSnapshot?.bytes.count ?? 0)
+        if offset == chunk.snapshot.bytes { complete() }
+        send(.installSnapshotReply(chunk.snapshot, offset: offset), to: from, after: hardStateRecord)
+    }
+
+    private mutating func complete() {
+        guard let (id, bytes) = incomingSnapshot else { return }
+        incomingSnapshot = nil
+        guard CRC32C.checksum(bytes) == id.checksum, let snapshot = try? RaftSnapshot(encoded: bytes),
+            snapshot.lastIncluded == id.lastIncluded
+        else { return emit(.fault("an image that isn't what it says")) }
+        installing = snapshot
+        candidacy = nil
+        emit(.install(snapshot))
+    }
+
+    /// The snapshot is on the disk, and in the owner's state.
+    package mutating func installed(at now: MonotonicTime) {
+        guard let snapshot = installing else { return }
+        installing = nil
+        if mutant != .keepsConflict || log.last.index <= snapshot.lastIncluded.index {
+            resetLog(
+                after: snapshot.lastIncluded, mutant == .keepsOldMembers ? log.members : snapshot.members)
+        }
+        commitIndex = snapshot.lastIncluded.index
+        sessions = snapshot.sessions
+        for request in requests.list {
+            let requestID = requestID(of: request)
+            if case .answered(let answer) = sessions.status(of: requestID) { finish(request.number, answer) }
+        }
+        releaseReads()
+        if let leader { acknowledge(commitIndex, 0, to: leader) }
+    }
+}
