@@ -4,7 +4,7 @@ import Glibc
 
 package enum FileBytes {
     /// The whole file; nil where it can't be read, or is longer (EFBIG).
-    package static func read(_ path: String, limit: Int, followsLink: Bool = true) -> [UInt8]? {
+    package static func read(_ path: String, limit: Int = 1 << 20, followsLink: Bool = true) -> [UInt8]? {
         let file = open(path, O_RDONLY | O_CLOEXEC | (followsLink ? 0 : O_NOFOLLOW))
         guard file >= 0 else { return nil }
         defer { close(file) }
@@ -12,6 +12,11 @@ package enum FileBytes {
         guard content.count > limit else { return content }
         errno = EFBIG
         return nil
+    }
+
+    /// A file of at most 1 MiB; nil also where it isn't UTF-8.
+    package static func text(_ path: String) -> String? {
+        read(path).flatMap { String(validating: $0, as: UTF8.self) }
     }
 
     /// So many bytes, or all that there are.

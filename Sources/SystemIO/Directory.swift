@@ -1,0 +1,36 @@
+import Glibc
+
+package enum Directory {
+    /// Makes a directory, and the missing ones above it. The umask applies to both modes.
+    ///
+    /// - Returns: false where something of that name existed.
+    @discardableResult
+    package static func make(_ path: String, mode: mode_t = 0o700, parentMode: mode_t) throws(FileError)
+        -> Bool
+    {
+        if let isNew = try? makeOne(path, mode: mode) { return isNew }
+        for part in path.split(separator: "/").dropLast() {
+            _ = try makeOne(String(path[..<part.endIndex]), mode: parentMode)
+        }
+        return try makeOne(path, mode: mode)
+    }
+
+    private static func makeOne(_ path: String, mode: mode_t) throws(FileError) -> Bool {
+        if mkdir(path, mode) == 0 { return true }
+        let code: Int32 = errno
+        // Some file systems refuse a write before they look for the name.
+        guard code == EEXIST || access(path, F_OK) == 0 else { throw FileError(path, call: "mkdir", code) }
+        return false
+    }
+
+    /// Waits until the directory's new and renamed files have their names on the disk.
+    package static func sync(_ path: String) throws(FileError) {
+        guard Durable.sync(path) else { throw FileError(path, call: "fsync") }
+    }
+
+    /// - Parameter path: is absolute.
+    package static func parent(of path: String) -> String {
+        guard let slash = path.lastIndex(of: "/"), slash != path.startIndex else { return "/" }
+        return String(path[..<slash])
+    }
+}

@@ -1,0 +1,70 @@
+// Files and directories that nobody but their user may write. Others are refused by name, with a remedy, and are never
+// repaired or replaced in silence.
+
+import Glibc
+
+extension FileBytes {
+    /// The whole file, or nil where there is none.
+    ///
+    /// - Parameter isSecret: refuses a file that others could read.
+    package static func readPrivate(
+        _ path: String, limit: Int, isSecret: Bool = false
+    ) throws(FileError) -> [UInt8]? {
+        let file = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
+        guard file >= 0 else {
+            if errno == ENOENT { return nil }
+            throw FileError(path, call: "open")
+        }
+        defer { close(file) }
+        var status = stat()
+        guard fstat(file, &status) == 0 else { throw FileError(path, call: "fstat") }
+        try checkPrivate(path, status, kind: S_IFREG, isSecret: isSecret)
+        guard status.st_size <= limit else {
+            throw FileError(
+                path, "\(status.st_size) bytes, where at most \(limit) make sense",
+                fix: "restore it from a backup")
+        }
+        guard let bytes = read(file, upTo: Int(status.st_size)) else {
+            throw FileError(path, call: "read")
+        }
+        return bytes
+    }
+}
+
+extension Directory {
+    /// Makes a directory and the missing ones above it, all with `mode`, and checks that it is this user's alone.
+    package static func makePrivate(_ path: String, mode: mode_t = 0o700) throws(FileError) {
+        try make(path, mode: mode, parentMode: mode)
+        var status = stat()
+        guard lstat(path, &status) == 0 else { throw FileError(path, call: "lstat") }
+        try checkPrivate(path, status, kind: S_IFDIR, isSecret: false)
+    }
+
+    /// Whether a directory exists, is no link, belongs to the user, and is nobody else's to write.
+    package static func isPrivate(_ path: String, owner: uid_t = geteuid()) -> Bool {
+        var status = stat()
+        return lstat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR && status.st_uid == owner
+            && status.st_mode & 0o022 == 0
+    }
+}
+
+private func checkPrivate(
+    _ path: String, _ status: stat, kind: mode_t, isSecret: Bool
+) throws(FileError) {
+    guard status.st_mode & S_IFMT == kind else {
+        let wanted = kind == S_IFDIR ? "a directory" : "a file"
+        throw FileError(path, "isn't \(wanted)", fix: "move it away")
+    }
+    guard status.st_uid == geteuid() else {
+        throw FileError(
+            path, "belongs to user \(status.st_uid), not to \(geteuid())",
+            fix: "move it away, or give it back with chown")
+    }
+    guard status.st_mode & (S_IWGRP | S_IWOTH) == 0 else {
+        throw FileError(path, "others may write it", fix: "chmod go-w it, if you trust what is there")
+    }
+    guard !isSecret || status.st_mode & 0o077 == 0 else {
+        throw FileError(
+            path, "others may read this secret", fix: "chmod 600 it, if nobody has read it yet")
+    }
+}

@@ -1,0 +1,121 @@
+// Removes trees that a workload or an image may have shaped: with links, with names that are no text, and of any depth.
+
+import Glibc
+
+/// Removes a file, a link, or a directory with everything in it. It follows no link at the end of the path or below, and enters
+/// nothing that is mounted below. After a failure it removes the rest, and then throws the first one.
+///
+/// - Returns: false where nothing had that name.
+@discardableResult
+package func removeTree(_ path: String) throws(FileError) -> Bool {
+    guard let name = path.utf8.split(separator: UInt8(ascii: "/")).last, !name.elementsEqual(".".utf8),
+        !name.elementsEqual("..".utf8)
+    else { throw FileError(path, call: "rmdir", EINVAL) }
+    // With a slash at its end, the kernel would follow a link.
+    let top = String(decoding: path.utf8[..<name.endIndex], as: UTF8.self)
+    if unlink(top) == 0 { return true }
+    let code: Int32 = errno
+    if code == ENOENT { return false }
+    if rmdir(top) == 0 { return true }
+    let directory: Int32 = open(top, TreeRemoval.flags)
+    if directory < 0, errno == ENOENT { return true }
+    guard directory >= 0 else { throw FileError(top, call: "unlink", code == EISDIR ? errno : code) }
+    var removal = TreeRemoval(top: top, current: directory)
+    try removal.empty()
+    guard rmdir(top) == 0 || errno == ENOENT else { throw FileError(top, call: "rmdir") }
+    return true
+}
+
+/// Walks by descriptors, so a directory that is swapped for a link meanwhile leads nowhere else. Only one stays open.
+private struct TreeRemoval {
+    static let flags: Int32 = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC
+
+    /// A directory above the current one. Names end with a zero byte.
+    struct Level {
+        let status: stat
+        let entered: [CChar]
+        let remaining: ArraySlice<[CChar]>
+    }
+
+    let top: String
+    var current: Int32
+    var levels: [Level] = []
+    var firstFailure: FileError?
+
+    mutating func empty() throws(FileError) {
+        defer { close(current) }
+        var remaining: ArraySlice<[CChar]> = names()
+        while true {
+            if let name = remaining.popFirst() {
+                if removeOrEnter(name, remaining: remaining) { remaining = names() }
+            } else if let level = levels.popLast() {
+                try leave(to: level)
+                remaining = level.remaining
+            } else {
+                break
+            }
+        }
+        if let firstFailure { throw firstFailure }
+    }
+
+    /// - Returns: whether the name is a directory with content, which is now the current one.
+    private mutating func removeOrEnter(_ name: [CChar], remaining: ArraySlice<[CChar]>) -> Bool {
+        if unlinkat(current, name, 0) == 0 { return false }
+        if errno == EISDIR || errno == EPERM, unlinkat(current, name, AT_REMOVEDIR) == 0 { return false }
+        if errno == ENOTDIR { errno = EPERM }
+        // A mount point answers EBUSY.
+        let hasContent: Bool = errno == ENOTEMPTY || errno == EEXIST
+        var status = stat()
+        guard hasContent, fstat(current, &status) == 0, move(to: name) else {
+            noteFailure(hasContent ? "open" : "unlink", name)
+            return false
+        }
+        levels.append(Level(status: status, entered: name, remaining: remaining))
+        return true
+    }
+
+    private mutating func leave(to level: Level) throws(FileError) {
+        var status = stat()
+        guard move(to: ".."), fstat(current, &status) == 0 else { throw FileError(top, call: "open") }
+        guard status.st_dev == level.status.st_dev, status.st_ino == level.status.st_ino else {
+            throw FileError(top, "a directory in it was moved during its removal", fix: "try again")
+        }
+        if unlinkat(current, level.entered, AT_REMOVEDIR) < 0 { noteFailure("rmdir", level.entered) }
+    }
+
+    private mutating func move(to name: UnsafePointer<CChar>) -> Bool {
+        let next: Int32 = openat(current, name, TreeRemoval.flags)
+        guard next >= 0 else { return false }
+        close(current)
+        current = next
+        return true
+    }
+
+    private mutating func names() -> ArraySlice<[CChar]> {
+        let copy: Int32 = openat(current, ".", TreeRemoval.flags)
+        guard copy >= 0, let stream = fdopendir(copy) else {
+            noteFailure("opendir", [0])
+            if copy >= 0 { close(copy) }
+            return []
+        }
+        defer { closedir(stream) }
+        var names: ArraySlice<[CChar]> = []
+        while let entry = readdir(stream) {
+            withUnsafeBytes(of: &entry.pointee.d_name) { bytes in
+                let name: [CChar] = bytes.prefix { $0 != 0 }.map { CChar(truncatingIfNeeded: $0) } + [0]
+                if strcmp(name, ".") != 0, strcmp(name, "..") != 0 { names.append(name) }
+            }
+        }
+        return names
+    }
+
+    /// A name that another process has removed meanwhile is no failure.
+    private mutating func noteFailure(_ call: String, _ name: [CChar]) {
+        let code: Int32 = errno
+        guard code != ENOENT, firstFailure == nil else { return }
+        let parts: [String] = (levels.map { $0.entered } + [name]).map { part in
+            String(decoding: part.dropLast().map { UInt8(truncatingIfNeeded: $0) }, as: UTF8.self)
+        }
+        firstFailure = FileError(([top] + parts).joined(separator: "/"), call: call, code)
+    }
+}
