@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct LaunchPreparation {
     let arguments: LaunchArguments
@@ -42,7 +43,7 @@ struct LaunchPreparation {
     /// The name of one's own trust domain, where it is known and a flag needs it.
     private var ownDomain: String? {
         guard arguments.overrides.spellsDomain else { return nil }
-        let bundle = SmallFile.read(Folders.paths(for: account).trustBundleFile)
+        let bundle = FileBytes.read(Folders.paths(for: account).trustBundleFile)
         return bundle.flatMap { try? TrustBundle(canonical: $0) }?.trustDomain
     }
 
@@ -260,7 +261,7 @@ struct LaunchPreparation {
 
     /// Neither its kernel interfaces nor mesh's own folders are there for a workload.
     private static func refuseNesting() throws(LaunchFailure) {
-        guard let resolver = SmallFile.read("/etc/resolv.conf"), WorkloadResolver.isNamed(in: resolver) else {
+        guard let resolver = FileBytes.read("/etc/resolv.conf"), WorkloadResolver.isNamed(in: resolver) else {
             return
         }
         throw LaunchFailure(

@@ -138,8 +138,7 @@ struct Launched {
             ]
                 + plan.published + (docker.map { [$0.listener] } ?? [])
                 + (log?.descriptors ?? []))
-        self.builder = try checked(mesh_fork(), "can't start the builder", fix: ProcessLimits.fix)
-        if self.builder == 0 { builder.run() }
+        self.builder = try Spawn.fork("the builder") { builder.run() }
         // Those that were handed on, too: whoever waits for their end waits for the program alone.
         for descriptor in [buildersEnd, initsEnd, start[0]] + plan.handed + plan.output
             + (plan.limited?.entries ?? [])

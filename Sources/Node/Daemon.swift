@@ -41,7 +41,7 @@ enum Daemon {
         let sockets = NodeSockets(
             topics: try folder.listen(at: paths.topicsSocket),
             issuer: try folder.listen(at: paths.issuerSocket))
-        try OwnFiles.makeFolder(paths.state)
+        try Directory.makePrivate(paths.state)
         let issuerLog = try LogPipe()
         var issuer = IssuerProcess(listener: sockets.issuer, logPipe: issuerLog.writer)
         try issuer.start(watch)

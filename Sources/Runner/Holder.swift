@@ -16,15 +16,15 @@ enum Holder {
         sigfillset(&all)
         sigprocmask(SIG_SETMASK, &all, &former)
         let signals = mesh_signal_descriptor(&all)
-        let child = mesh_fork()
-        guard child >= 0, signals >= 0 else { return 125 }
-        if child == 0 {
+        guard signals >= 0 else { return 125 }
+        let child: pid_t? = ChildProcess.fork {
             var none = sigset_t()
             sigemptyset(&none)
             mesh_reset_signals(&former, &none)
             _ = mesh_execute(command[0], CStrings(command).pointers, mesh_environment())
-            _exit(errno == ENOENT ? 127 : 126)
+            return errno == ENOENT ? 127 : 126
         }
+        guard child != nil else { return 125 }
         var last: Int32 = 0
         while true {
             var polled = pollfd(fd: signals, events: Int16(POLLIN), revents: 0)

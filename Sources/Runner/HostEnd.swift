@@ -12,19 +12,18 @@ enum HostEnd {
         var ends: [Int32] = [-1, -1]
         guard pipe(&ends) == 0 else { return false }
         let words = ["systemctl"] + (geteuid() == 0 ? [] : ["--user"]) + ["is-system-running"]
-        let child = mesh_fork()
-        if child == 0 {
+        let child: pid_t? = ChildProcess.fork {
             dup2(ends[1], 1)
             _ = mesh_close_range(3, .max)
             _ = mesh_execute(words[0], CStrings(words).pointers, mesh_environment())
-            _exit(127)
+            return 127
         }
         Glibc.close(ends[1])
         defer { Glibc.close(ends[0]) }
-        guard child > 0 else { return false }
+        guard let child else { return false }
         var answer = [UInt8](repeating: 0, count: 64)
         let count = read(ends[0], &answer, answer.count)
-        waitpid(child, nil, 0)
+        ChildProcess.wait(for: child)
         return answer.prefix(max(0, count)).starts(with: "stopping".utf8)
     }
 }

@@ -300,8 +300,7 @@ final class Runner {
             let pidfd = mesh_pidfd_open(process)
             guard pidfd >= 0 else {
                 let failure = RunnerFailure("can't watch its process", code: errno)
-                kill(process, SIGKILL)
-                waitpid(process, nil, 0)
+                ChildProcess.killAndReap(process)
                 throw failure
             }
             recordStart(of: entry)
@@ -323,8 +322,9 @@ final class Runner {
         instances.forget(process)
         volumeUses.note(keeper.kept[name]?.spec.volumes ?? [], at: WallTime.current())
         keeper.begun[process] = nil
-        var status: Int32 = 0
-        let isChild = waitpid(process, &status, 0) == process
+        // A launch that a former runner has started is no child of this one.
+        let status: Int32 = ChildProcess.wait(for: process, unknown: -1)
+        let isChild: Bool = status >= 0
         let said = Output.lastWords(of: name.workload, files.at(name.number))
         let end = isChild ? ProcessEnd(waitStatus: status, said: said) : .unseen
         if case .running? = keeper.kept[name]?.phase { log("\(name) ended: \(end.text)") }

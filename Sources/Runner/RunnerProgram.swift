@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 package enum RunnerProgram {
     private static let failure: Int32 = 125
@@ -31,11 +32,11 @@ package enum RunnerProgram {
         // Not in /run/user, which goes with the user's last session.
         let paths = MeshPaths.of(isUsable: { _ in false })
         do throws(RunnerFailure) {
-            try OwnFile.makeFolder(paths.state)
-            try OwnFile.makeFolder(paths.runtime)
+            try makeOwnDirectory(paths.state)
+            try makeOwnDirectory(paths.runtime)
             // From here on its folder leads everybody of this user to the same runtime folder.
-            let session = MeshPaths.of(isUsable: OwnFile.isPrivateFolder)
-            try OwnFile.makeFolder(paths.runnerFolder)
+            let session = MeshPaths.of(isUsable: { Directory.isPrivate($0) })
+            try makeOwnDirectory(paths.runnerFolder)
             guard let lock = try lock(paths) else {
                 if let ready { _ = write(ready, [1], 1) }
                 return 0
@@ -107,11 +108,8 @@ package enum RunnerProgram {
     private static func detach() -> Never {
         var ends: [Int32] = [-1, -1]
         guard pipe(&ends) == 0 else { exit(failure) }
-        let child = mesh_fork()
-        if child == 0 {
+        ChildProcess.forkDetached(inNewSession: true) {
             close(ends[0])
-            setsid()
-            guard mesh_fork() == 0 else { _exit(0) }
             let null = open("/dev/null", O_RDWR)
             for stream: Int32 in 0...1 { dup2(null, stream) }
             close(null)

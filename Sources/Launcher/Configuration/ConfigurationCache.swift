@@ -8,22 +8,23 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum ConfigurationCache {
     /// What the file says. The compiler's complaints, with file and line, go to standard error.
     static func load(
         _ path: String, paths: MeshPaths, account: Account, programs: Programs
     ) throws(LaunchFailure) -> WorkloadConfiguration {
-        guard let content = SmallFile.read(path, limit: Limits.configurationBytesMaximum) else {
+        guard let content = FileBytes.read(path, limit: Limits.configurationBytesMaximum) else {
             throw LaunchFailure(
                 "can't read the config file \(path): \(errorText(errno))",
                 fix: errno == EFBIG ? "keep it under \(Limits.configurationBytesMaximum) bytes" : "")
         }
-        let bundle = SmallFile.read(paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum) ?? []
+        let bundle = FileBytes.read(paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum) ?? []
         let kept = paths.compiledFile(content, in: bundle)
         // What came along with an order from another host lies beside the file, and counts for that one alone.
         for file in [kept, MeshPaths.compiledFile(kept, beside: path)] {
-            if let bytes = SmallFile.read(file, limit: Limits.configurationBytesMaximum),
+            if let bytes = FileBytes.read(file, limit: Limits.configurationBytesMaximum),
                 let configuration = try? WorkloadConfiguration(canonical: bytes)
             {
                 return configuration
@@ -63,15 +64,14 @@ enum ConfigurationCache {
             try Folders.make(paths.cache, owner: account.userID, setting: "MESH_CACHE_DIR")
             try Folders.make(folder, owner: account.userID, setting: "MESH_CACHE_DIR")
             let draft = "\(folder)/draft-\(getpid())"
-            try SmallFile.make(draft, bytes)
-            rename(draft, path)
+            try checked(FileBytes.replace(path, with: bytes, isDurable: false, draft: draft))
             trim(folder)
         } catch {}
     }
 
     /// The oldest half goes once there are too many: each change of a file has left one.
     private static func trim(_ folder: String) {
-        let names = Folders.list(folder)
+        let names = FileBytes.names(in: folder)
         guard names.count > Limits.compiledFilesMaximum else { return }
         let files = names.map { name -> (time: Int, path: String) in
             var status = stat()

@@ -2,6 +2,7 @@
 
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 enum ExecutableDigest {
     /// Larger files go without: their first launch would wait for the hash.
@@ -20,15 +21,14 @@ enum ExecutableDigest {
         let kept =
             "\(folder)/\(stamp.device)-\(stamp.inode)-\(stamp.size)-"
             + stamp.modified.map(String.init).joined(separator: "-")
-        if let digest = SmallFile.read(kept), digest.count == 32 { return digest }
+        if let digest = FileBytes.read(kept), digest.count == 32 { return digest }
         guard let digest = hash(file.descriptor) else { return nil }
         guard time(nil) - max(stamp.modified[0], stamp.modified[2]) >= settled else { return digest }
         do throws(LaunchFailure) {
             try Folders.make(cache, owner: geteuid(), setting: "MESH_CACHE_DIR")
             try Folders.make(folder, owner: geteuid(), setting: "MESH_CACHE_DIR")
             let draft = "\(folder)/draft-\(getpid())"
-            try SmallFile.make(draft, digest)
-            rename(draft, kept)
+            try checked(FileBytes.replace(kept, with: digest, isDurable: false, draft: draft))
         } catch {
             // Without a cache the next launch hashes again.
         }

@@ -6,6 +6,7 @@
 
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 enum LastingRuntime {
     /// Best effort: without the mark the session's folder serves.
@@ -14,7 +15,7 @@ enum LastingRuntime {
         let session = Folders.paths(for: account)
         let lasting = Folders.paths(for: account, overrides: ["MESH_RUNTIME_DIR": session.state + "/run"])
         // Workloads and a node that run in the session's folder have to be met there.
-        guard session.runtime != lasting.runtime, Folders.list(session.instancesFolder).isEmpty,
+        guard session.runtime != lasting.runtime, FileBytes.names(in: session.instancesFolder).isEmpty,
             Folders.isLink(session.nodeFolder) || NodeStart.answering(session.topicsSocket) == nil
         else { return }
         func make(_ folder: String) -> Bool {
@@ -26,7 +27,7 @@ enum LastingRuntime {
         for (link, target) in [
             (session.nodeFolder, lasting.nodeFolder), (session.instancesFolder, lasting.instancesFolder),
         ] where !Folders.isLink(link) {
-            Folders.remove(link)
+            _ = try? removeTree(link)
             symlink(target, link)
         }
     }
@@ -37,7 +38,7 @@ enum LastingRuntime {
         guard stat(folder, &status) == 0 else { return false }
         let device = "\(status.st_dev >> 8 & 0xFFF):\(status.st_dev & 0xFF | status.st_dev >> 12 & 0xFFF00)"
         let remote = ["nfs", "cifs", "smb", "9p", "ceph", "afs", "lustre", "fuse", "virtiofs"]
-        let mounts = String(decoding: SmallFile.read("/proc/self/mountinfo") ?? [], as: UTF8.self)
+        let mounts = String(decoding: FileBytes.read("/proc/self/mountinfo") ?? [], as: UTF8.self)
         // "36 35 98:0 / /home rw - nfs4 server:/home rw"
         return !mounts.split(separator: "\n").contains { line in
             let fields = line.split(separator: " ")

@@ -29,7 +29,7 @@ enum SystemNode {
             if !isLink {
                 // Workloads that run have the identities of the user's own domain, and keep its node.
                 if isThere, NodeStart.answering(own.topicsSocket) != nil { return own }
-                Folders.remove(folder)
+                _ = try? removeTree(folder)
                 symlink(MeshPaths.systemNodeFolder, folder)
             }
             try waitForAnswer(own)

@@ -2,6 +2,7 @@
 
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct DevicePlan {
     private(set) var volumes: [MountedVolume] = []
@@ -97,7 +98,7 @@ struct DevicePlan {
     private mutating func noteGroups(of path: String, depth: Int = 0) {
         guard let group = DevicePlan.group(ofDevice: path) else {
             guard depth < 2 else { return }
-            for name in Folders.list(path) { noteGroups(of: "\(path)/\(name)", depth: depth + 1) }
+            for name in FileBytes.names(in: path) { noteGroups(of: "\(path)/\(name)", depth: depth + 1) }
             return
         }
         guard group != 0, !groups.contains(group) else { return }

@@ -13,7 +13,7 @@ import SystemIO
 
 struct DockerSocket {
     let listener: Int32
-    private let start: ProgramStart
+    private let start: ChildProcess
     private var server: pid_t?
 
     static func place(in folder: String) -> String { folder + "/api.sock" }
@@ -25,7 +25,7 @@ struct DockerSocket {
         listener = try UnixAddress.listen(at: path, type: SOCK_STREAM)
         // For every user of the image. The folder keeps the host's users out.
         try checked(chmod(path, 0o666), "can't open \(path) to the image's users")
-        var start = ProgramStart(
+        var start = ChildProcess(
             [
                 try Programs.beside().own("mesh"), DockerName.serverVerb,
                 plan.configuration.workload.namespace, plan.instanceFolder,
@@ -42,7 +42,7 @@ struct DockerSocket {
     var watched: Int32 { server == nil ? listener : -1 }
 
     mutating func startServer() {
-        server = start.run()
+        server = start.spawn()
         if server == nil { dropClients() }
     }
 

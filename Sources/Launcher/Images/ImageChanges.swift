@@ -124,7 +124,7 @@ struct ImageChanges {
     }
 
     private func begin(over base: String) throws(LaunchFailure) {
-        let known = SmallFile.text(folder + "/base")
+        let known = FileBytes.text(folder + "/base")
         if known != base {
             // Removed at the end: its files may be out of this process's reach.
             for part in [upper, work] where Folders.exists(part) {
@@ -144,16 +144,14 @@ struct ImageChanges {
 
     /// If a power failure lost this file, the next start would discard all that the program has written.
     private func record(_ base: String, in file: String) throws(LaunchFailure) {
-        try SmallFile.replace(file, Array(base.utf8))
-        guard isKept else { return }
-        try checked(Durable.sync(file) && Durable.syncName(file) ? 0 : -1, "can't write \(file)")
+        try checked(FileBytes.replace(file, with: Array(base.utf8), isDurable: isKept))
     }
 
     /// Puts the scratch folders of another version aside.
     ///
     /// - Parameter base: nil where this version has none.
     func renewScratch(over base: String?) throws(LaunchFailure) {
-        guard base != SmallFile.text(scratch + "-base") else { return }
+        guard base != FileBytes.text(scratch + "-base") else { return }
         if Folders.exists(scratch) {
             try checked(rename(scratch, "\(scratch).gone-\(getpid())"), "can't put \(scratch) aside")
         }
@@ -172,27 +170,26 @@ struct ImageChanges {
     func finish(in namespace: Int32?) {
         var over = isKept ? [] : [folder]
         if isKept {
-            let programs = Folders.list(folder + "/programs").map { "\(folder)/programs/\($0)" }
+            let programs = FileBytes.names(in: folder + "/programs").map { "\(folder)/programs/\($0)" }
             for place in [folder] + programs {
-                over += Folders.list(place).filter { $0.includes(".gone-") }.map { "\(place)/\($0)" }
+                over += FileBytes.names(in: place).filter { $0.includes(".gone-") }.map { "\(place)/\($0)" }
             }
         }
         let launches = "\(images)/changes/run"
         let gate = open(launches, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         flock(gate, LOCK_EX)
-        for name in Folders.list(launches) where !over.contains("\(launches)/\(name)") {
+        for name in FileBytes.names(in: launches) where !over.contains("\(launches)/\(name)") {
             let lock = open("\(launches)/\(name)/lock", O_RDWR | O_CLOEXEC)
             if lock >= 0, flock(lock, LOCK_EX | LOCK_NB) == 0 { over.append("\(launches)/\(name)") }
             if lock >= 0 { close(lock) }
         }
         if gate >= 0 { close(gate) }
         guard !over.isEmpty else { return }
-        let child = mesh_fork()
-        if child == 0 {
+        let child: pid_t? = ChildProcess.fork {
             if let namespace { _ = mesh_enter_namespace(namespace, Int32(MESH_NEW_USER)) }
-            for path in over { Folders.remove(path) }
-            _exit(0)
+            for path in over { _ = try? removeTree(path) }
+            return 0
         }
-        if child > 0 { _ = WaitStatus.wait(for: child) }
+        if let child { ChildProcess.wait(for: child) }
     }
 }

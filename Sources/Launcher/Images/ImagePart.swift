@@ -13,6 +13,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 /// One of the workload's programs, with what it has of its image.
 struct ImagePart {
@@ -53,8 +54,7 @@ struct ImagePartMaker {
     /// Returns as soon as it has its own copy of the mounts, and goes on beside the caller.
     init(_ part: ImagePart, _ plan: LaunchPlan) throws(LaunchFailure) {
         let (own, makers) = try Packet.pair()
-        let child = try checked(mesh_fork(), "can't start a process", fix: ProcessLimits.fix)
-        if child == 0 {
+        let child: pid_t = try Spawn.fork("a process", parentDeathSignal: SIGKILL) {
             close(own)
             ImagePartMaker.run(part, plan, makers)
         }
@@ -66,7 +66,6 @@ struct ImagePartMaker {
     }
 
     private static func run(_ part: ImagePart, _ plan: LaunchPlan, _ channel: Int32) -> Never {
-        mesh_set_parent_death_signal(SIGKILL)
         do throws(LaunchFailure) {
             try checked(mesh_unshare(Int32(MESH_NEW_MOUNTS)), "can't make a mount namespace")
             Packet.send([0], to: channel)
@@ -91,7 +90,7 @@ struct ImagePartMaker {
         Packet.send([0], descriptors: [user], to: channel)
         let answer = Packet.receive(from: channel)
         close(channel)
-        _ = WaitStatus.wait(for: process)
+        ChildProcess.wait(for: process)
         guard case .packet(let packet) = answer else {
             throw LaunchFailure("the files of \(part.name) can't be made", fix: "see mesh check")
         }

@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct ImagePreparation {
     @Boxed var configuration: WorkloadConfiguration
@@ -130,7 +131,7 @@ struct ImagePreparation {
     /// With a lock under which nobody removes its files.
     private func held(_ name: ImageName, pinned digest: String? = nil) -> (StoredImage, lock: Int32)? {
         let file = digest.map { paths.imageFile(name, pinned: $0) } ?? paths.imageFile(name)
-        guard let bytes = SmallFile.read(file),
+        guard let bytes = FileBytes.read(file),
             let stored = try? StoredImage(canonical: bytes)
         else { return nil }
         let tree = open(paths.imageTree(stored), O_RDONLY | O_DIRECTORY | O_CLOEXEC)

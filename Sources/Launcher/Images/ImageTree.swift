@@ -4,6 +4,7 @@
 import CLinuxShims
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 struct ImageTree {
     private let lower: Int32
@@ -76,7 +77,7 @@ struct ImageTree {
         let file = open(path)
         guard file >= 0 else { return [] }
         defer { close(file) }
-        return SmallFile.read("/proc/self/fd/\(file)") ?? []
+        return FileBytes.read("/proc/self/fd/\(file)") ?? []
     }
 
     // MARK: Programs

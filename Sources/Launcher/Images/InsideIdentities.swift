@@ -36,10 +36,8 @@ enum InsideIdentities {
         _ identity: IdentityPlan, _ words: [SystemText], _ folder: OwnFolderAlone
     ) throws(LaunchFailure) -> Never {
         let (own, childs) = try Packet.pair()
-        let child = try checked(mesh_fork(), "can't start a process", fix: ProcessLimits.fix)
-        if child == 0 {
+        let child: pid_t = try Spawn.fork("a process", parentDeathSignal: SIGKILL) {
             close(own)
-            mesh_set_parent_death_signal(SIGKILL)
             guard mesh_unshare(Int32(MESH_NEW_USER)) == 0, Packet.send([1], to: childs),
                 case .packet = Packet.receive(from: childs)
             else { _exit(ExitCode.ownFailure) }
@@ -56,7 +54,7 @@ enum InsideIdentities {
         }
         try identity.write(child)
         Packet.send([1], to: own)
-        switch WaitStatus(raw: WaitStatus.wait(for: child)) {
+        switch WaitStatus(raw: ChildProcess.wait(for: child)) {
         case .exited(let code): exit(code)
         case .killed(let signal): exit(128 + signal)
         case .stopped, .continued: exit(ExitCode.ownFailure)

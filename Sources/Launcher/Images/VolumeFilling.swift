@@ -40,12 +40,12 @@ enum VolumeFilling {
             return
         }
         let code = errno
-        defer { Folders.remove(draft) }
+        defer { _ = try? removeTree(draft) }
         guard code == EEXIST || code == ENOTEMPTY else {
             throw LaunchFailure("can't make the volume \(folder): \(errorText(code))", fix: "")
         }
         guard !isAsNew(draft), mesh_rename_new(draft, moving) == 0 else { return wait(for: moving) }
-        defer { Folders.remove(moving) }
+        defer { _ = try? removeTree(moving) }
         if isBlank(folder) { try move(moving, into: folder) }
     }
 
@@ -117,10 +117,10 @@ enum VolumeFilling {
     }
 
     private static func removeAbandonedDrafts(in parent: String) {
-        for name in Folders.list(parent) where name.hasPrefix(draftPrefix) {
+        for name in FileBytes.names(in: parent) where name.hasPrefix(draftPrefix) {
             let lock = open("\(parent)/\(name)", O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
             guard lock >= 0 else { continue }
-            if flock(lock, LOCK_EX | LOCK_NB) == 0 { Folders.remove("\(parent)/\(name)") }
+            if flock(lock, LOCK_EX | LOCK_NB) == 0 { _ = try? removeTree("\(parent)/\(name)") }
             close(lock)
         }
     }
@@ -134,13 +134,13 @@ enum VolumeFilling {
         let words = [program.description, "-a", "--reflink=auto", "--", source + "/.", folder]
         let status = WaitStatus(raw: try Spawn.run(words, output: &output))
         guard status == .exited(code: 0) else {
-            Folders.remove(folder)
+            _ = try? removeTree(folder)
             throw LaunchFailure(
                 "can't fill a volume with what the image has there: cp ended with \(status.text)",
                 fix: "check whether the disk of the state directory has room")
         }
         guard FileBytes.names(in: folder).isEmpty || Durable.syncDisk(of: folder) else {
-            defer { Folders.remove(folder) }
+            defer { _ = try? removeTree(folder) }
             throw LaunchFailure(
                 "can't fill a volume: \(errorText(errno))", fix: "check the disk of \(folder)")
         }

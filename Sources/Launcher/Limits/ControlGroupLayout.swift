@@ -8,6 +8,8 @@
 //     4:memory:/user.slice                   version 1
 //   /proc/self/mountinfo says where each tree is seen, and from which of its groups on.
 
+import SystemIO
+
 struct ControlGroupLayout: Equatable {
     /// The tree of version 2, and this process's group in it; nil where it isn't seen.
     private(set) var unified: (top: String, own: String)?
@@ -59,7 +61,7 @@ struct ControlGroupLayout: Equatable {
 
     static func current() -> ControlGroupLayout {
         ControlGroupLayout(
-            groups: SmallFile.text("/proc/self/cgroup") ?? "",
-            mounts: SmallFile.text("/proc/self/mountinfo") ?? "")
+            groups: FileBytes.text("/proc/self/cgroup") ?? "",
+            mounts: FileBytes.text("/proc/self/mountinfo") ?? "")
     }
 }

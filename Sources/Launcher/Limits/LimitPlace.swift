@@ -57,7 +57,7 @@ struct LimitPlaces {
         }
         let place = place(in: unified)
         guard let folder = given(place, unified) else { return place }
-        let known = SmallFile.text(folder + "/cgroup.controllers") ?? ""
+        let known = FileBytes.text(folder + "/cgroup.controllers") ?? ""
         if known.split(whereSeparator: \.isWhitespace).contains(Substring(controller.rawValue)) {
             return place
         }
@@ -71,7 +71,7 @@ struct LimitPlaces {
 
     private func place(in unified: (top: String, own: String)) -> LimitPlace {
         if access(unified.own, W_OK) == 0, isGiven || mesh_group_is_delegated(unified.own) == 1,
-            SmallFile.text(unified.own + "/cgroup.procs") == "\(getpid())\n"
+            FileBytes.text(unified.own + "/cgroup.procs") == "\(getpid())\n"
         {
             return .own(unified.own)
         }

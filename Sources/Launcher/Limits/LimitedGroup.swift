@@ -86,7 +86,7 @@ final class LimitedGroup {
         case .memory:
             try LimitedGroup.set(folder + "/memory.max", to: "\(limits.memory)")
             // As much again, as docker has it; a kernel may have no swap to limit.
-            _ = SmallFile.set(folder + "/memory.swap.max", to: "\(limits.memory)")
+            _ = FileBytes.set(folder + "/memory.swap.max", to: "\(limits.memory)")
             counter = folder + "/memory.events"
         case .processors: try LimitedGroup.set(folder + "/cpu.max", to: "\(limits.processors * 100) 100000")
         case .processes: try setProcesses(in: folder)
@@ -97,7 +97,7 @@ final class LimitedGroup {
         switch controller {
         case .memory:
             try LimitedGroup.set(folder + "/memory.limit_in_bytes", to: "\(limits.memory)")
-            _ = SmallFile.set(folder + "/memory.memsw.limit_in_bytes", to: "\(limits.memory * 2)")
+            _ = FileBytes.set(folder + "/memory.memsw.limit_in_bytes", to: "\(limits.memory * 2)")
             counter = folder + "/memory.oom_control"
         case .processors:
             try LimitedGroup.set(folder + "/cpu.cfs_period_us", to: "100000")
@@ -112,7 +112,7 @@ final class LimitedGroup {
     }
 
     private static func set(_ file: String, to value: String) throws(LaunchFailure) {
-        guard !SmallFile.set(file, to: value) else { return }
+        guard !FileBytes.set(file, to: value) else { return }
         let code = errno
         throw LaunchFailure("can't write \(value) to \(file): \(errorText(code))", fix: "")
     }
@@ -120,7 +120,7 @@ final class LimitedGroup {
     /// Those that launchers left that were killed. One that has processes can't be removed, and a new one is spared.
     private static func sweep(beside folder: String) {
         let parent = folder[..<(folder.lastIndex(of: "/") ?? folder.endIndex)]
-        for name in Folders.list(String(parent)) where name.hasPrefix("mesh-") {
+        for name in FileBytes.names(in: String(parent)) where name.hasPrefix("mesh-") {
             var status = stat()
             guard stat("\(parent)/\(name)", &status) == 0, status.st_ctim.tv_sec < time(nil) - 60 else {
                 continue
@@ -140,7 +140,7 @@ final class LimitedGroup {
 
     /// What the kernel has ended a process for since this was last asked; nil where it hasn't.
     func news() -> String? {
-        let line = (SmallFile.text(counter) ?? "").split(separator: "\n").first { $0.hasPrefix("oom_kill ") }
+        let line = (FileBytes.text(counter) ?? "").split(separator: "\n").first { $0.hasPrefix("oom_kill ") }
         guard let count = line.flatMap({ UInt64($0.dropFirst(9)) }), count > counted else { return nil }
         counted = count
         return limits.exceededMemory

@@ -29,12 +29,12 @@ struct ScopeRequest {
         guard reader.line()?.hasPrefix("OK ") == true else {
             throw LaunchFailure("systemd at \(path) refuses its user", fix: "")
         }
-        let before = SmallFile.read("/proc/\(process)/cgroup")
+        let before = FileBytes.read("/proc/\(process)/cgroup")
         StandardStreams.write(Array("BEGIN\r\n".utf8) + message(), to: socket)
         try reader.answer()
         // The answer is that it will be done.
-        for _ in 0..<2_000 where SmallFile.read("/proc/\(process)/cgroup") == before { usleep(1_000) }
-        guard SmallFile.read("/proc/\(process)/cgroup") != before else {
+        for _ in 0..<2_000 where FileBytes.read("/proc/\(process)/cgroup") == before { usleep(1_000) }
+        guard FileBytes.read("/proc/\(process)/cgroup") != before else {
             throw LaunchFailure("systemd hasn't made \(name) within 2 s", fix: "see systemctl status")
         }
     }

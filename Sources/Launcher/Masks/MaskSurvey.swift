@@ -2,6 +2,7 @@
 
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 extension MaskPlan {
     static func survey(
@@ -34,7 +35,7 @@ extension MaskPlan {
         let parent = Folders.environment("TMUX_TMPDIR") ?? "/tmp"
         let names =
             account.userID == 0
-            ? Folders.list(parent).filter { $0.hasPrefix("tmux-") } : ["tmux-\(account.userID)"]
+            ? FileBytes.names(in: parent).filter { $0.hasPrefix("tmux-") } : ["tmux-\(account.userID)"]
         return names.map { parent + "/" + $0 }
     }
 

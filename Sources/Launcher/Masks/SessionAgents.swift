@@ -26,7 +26,8 @@ extension MaskPlan {
         let isCommand = !configuration.isNamed && configuration.publish.isEmpty
         // A keyring in another place than ~/.gnupg has a folder `d.HASH`.
         let gnupg = "/run/user/\(account.userID)/gnupg"
-        let keyrings = [gnupg] + Folders.list(gnupg).filter { $0.hasPrefix("d.") }.map { "\(gnupg)/\($0)" }
+        let keyrings =
+            [gnupg] + FileBytes.names(in: gnupg).filter { $0.hasPrefix("d.") }.map { "\(gnupg)/\($0)" }
         let candidates =
             (Folders.environment("SSH_AUTH_SOCK").map { [("ssh-agent", $0)] } ?? [])
             + keyrings.map { ("gpg-agent", $0 + "/S.gpg-agent") }

@@ -2,6 +2,7 @@
 
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 extension IdentityPlan {
     /// What the configuration asks for, on this host, for the account that the launcher runs as.
@@ -58,8 +59,8 @@ extension IdentityPlan {
     }
 
     private static func wholeRange() throws(LaunchFailure) -> IdentityPlan {
-        guard let users = SmallFile.text("/proc/self/uid_map").flatMap({ extents($0) }),
-            let groups = SmallFile.text("/proc/self/gid_map").flatMap({ extents($0) })
+        guard let users = FileBytes.text("/proc/self/uid_map").flatMap({ extents($0) }),
+            let groups = FileBytes.text("/proc/self/gid_map").flatMap({ extents($0) })
         else { throw LaunchFailure("can't read /proc/self/uid_map", fix: "mount /proc") }
         return wholeRange(users: users, groups: groups)
     }
@@ -67,7 +68,7 @@ extension IdentityPlan {
     private static func subordinate(_ account: Account) throws(LaunchFailure) -> IdentityPlan {
         func ranges(_ path: String) throws(LaunchFailure) -> [SubordinateRange] {
             let ranges = SubordinateRange.parse(
-                SmallFile.text(path) ?? "", name: account.name, userID: account.userID)
+                FileBytes.text(path) ?? "", name: account.name, userID: account.userID)
             guard !ranges.isEmpty else {
                 throw LaunchFailure(
                     "user: root, and images, need ids set aside for \(account.name), and \(path) has none",

@@ -1,6 +1,7 @@
 // Writing the maps of user namespaces.
 
 import Glibc
+import SystemIO
 
 extension IdentityPlan {
     /// Maps A, for the process that is in it, from the namespace in which it was made.
@@ -24,7 +25,7 @@ extension IdentityPlan {
     }
 
     private static func set(_ path: String, to value: String) throws(LaunchFailure) {
-        guard SmallFile.set(path, to: value) else {
+        guard FileBytes.set(path, to: value) else {
             let code = errno
             throw LaunchFailure(
                 "can't write \"\(value.split(separator: "\n").joined(separator: ", "))\" to \(path): "

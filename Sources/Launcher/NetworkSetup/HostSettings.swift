@@ -1,6 +1,7 @@
 // The settings of the host's network that hold inside a workload, too. A new network namespace begins with the kernel's defaults.
 
 import SidecarProtocol
+import SystemIO
 
 struct HostSettings {
     /// By their paths below /proc/sys/net.
@@ -23,7 +24,7 @@ struct HostSettings {
     static func read() -> HostSettings {
         var settings = HostSettings()
         for path in paths {
-            let words = SmallFile.text("/proc/sys/net/" + path)?.split(whereSeparator: \.isWhitespace) ?? []
+            let words = FileBytes.text("/proc/sys/net/" + path)?.split(whereSeparator: \.isWhitespace) ?? []
             if !words.isEmpty { settings.values[path] = words.joined(separator: " ") }
         }
         return settings

@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 final class KernelNetworkMaker: NetworkMaker {
     private var workloadNetlink: RouteNetlink?
@@ -41,7 +42,7 @@ final class KernelNetworkMaker: NetworkMaker {
     }
 
     func set(_ setting: NetworkPlan.Setting) throws(LaunchFailure) -> Bool {
-        guard !SmallFile.set("/proc/sys/" + setting.path, to: setting.value) else { return true }
+        guard !FileBytes.set("/proc/sys/" + setting.path, to: setting.value) else { return true }
         if setting.isOptional { return false }
         throw LaunchFailure(
             "can't set \(setting.path) to \(setting.value): \(errorText(errno))",

@@ -1,5 +1,6 @@
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 /// The workload's own VIPs, which depend on its trust domain.
 package struct OwnAddress: Equatable, Sendable {
@@ -41,7 +42,7 @@ package struct OwnAddress: Equatable, Sendable {
     ) throws(LaunchFailure) -> OwnAddress {
         let file = paths.trustBundleFile
         for attempt in 1...firstUseMillisecondsMaximum / 2 {
-            if let bytes = SmallFile.read(file) {
+            if let bytes = FileBytes.read(file) {
                 do throws(CertificateError) {
                     let bundle = try TrustBundle(canonical: bytes)
                     return OwnAddress(workload, domain: bundle.id)

@@ -2,6 +2,7 @@
 
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 enum WorkloadRange {
     /// - Parameter keeps: false for a dry run.
@@ -15,7 +16,7 @@ enum WorkloadRange {
         // Before the file is read: a launch beside this one writes that first, and its records later.
         choice.isEarlier = [paths.recordsFolder(workload), paths.stateDataFolder(workload)].contains(
             where: Folders.exists)
-        choice.kept = SmallFile.text(file).flatMap {
+        choice.kept = FileBytes.text(file).flatMap {
             try? MeshRange(parsing: String($0.prefix { !$0.isNewline }))
         }
         switch Folders.environment(LaunchRanges.variable) {
@@ -26,7 +27,7 @@ enum WorkloadRange {
                 throw LaunchFailure("\(LaunchRanges.variable): \(error)", fix: "")
             }
         }
-        choice.hostNetworks = ownNetworks() + routes(SmallFile.text("/proc/net/route") ?? "")
+        choice.hostNetworks = ownNetworks() + routes(FileBytes.text("/proc/net/route") ?? "")
         let ranges = choice.ranges
         guard keeps, configuration.isNamed, ranges.own != choice.kept else { return ranges }
         if let kept = choice.kept, configuration.network.addresses == .automatic {
@@ -37,9 +38,7 @@ enum WorkloadRange {
         // A full disk doesn't stop a launch. Each launch has a new file of its own, since several may begin at once.
         let new = "\(file).\(getpid())"
         for path in [paths.state + "/addresses", folder] { mkdir(path, 0o700) }
-        if (try? SmallFile.make(new, Array("\(ranges.own)\n".utf8))) == nil || rename(new, file) != 0 {
-            unlink(new)
-        }
+        try? FileBytes.replace(file, with: Array("\(ranges.own)\n".utf8), isDurable: false, draft: new)
         return ranges
     }
 

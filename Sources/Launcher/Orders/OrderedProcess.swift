@@ -105,7 +105,7 @@ struct OrderedProcess {
                     : "install it, or give its path",
                 exitCode: ExitCode.notFound)
         }
-        InheritedSignals.reset()
+        ChildProcess.resetSignals()
         _ = mesh_execute(
             path.terminated, CStrings(words).pointers, CStrings(environment.variables).pointers)
         let code = errno

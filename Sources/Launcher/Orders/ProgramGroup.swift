@@ -174,7 +174,7 @@ struct ProgramGroup {
         let standings = programs.standings(
             at: MonotonicTime.current(), wall: UInt64(max(0, wall.milliseconds)))
         // Where the disk is full, the last ones stay.
-        try? SmallFile.replace(standingsFile, ProgramStanding.encoded(standings))
+        try? FileBytes.replace(standingsFile, with: ProgramStanding.encoded(standings), isDurable: false)
     }
 
     /// What was said last, once no process of the workload runs.

@@ -87,7 +87,7 @@ struct Ending {
         var none = rlimit(rlim_cur: 0, rlim_max: 0)
         setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &none)
         mesh_set_dumpable(0)
-        InheritedSignals.reset()
+        ChildProcess.resetSignals()
         kill(getpid(), signal)
         // A signal that ended the workload, and doesn't end this process, has no better answer.
         exit(128 + signal)

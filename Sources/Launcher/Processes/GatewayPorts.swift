@@ -7,6 +7,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct GatewayPorts {
     private var sockets: [(line: Publication, descriptor: Int32)]
@@ -56,7 +57,9 @@ struct GatewayPorts {
 
     private mutating func note(_ ports: [GatewayPort]) {
         tried = ports
-        if let file { try? SmallFile.replace(file, CBOR.array(ports.map(\.item)).encoded()) }
+        if let file {
+            try? FileBytes.replace(file, with: CBOR.array(ports.map(\.item)).encoded(), isDurable: false)
+        }
     }
 
     func tellForward() { if channel >= 0 { Packet.send([1], to: channel) } }

@@ -45,13 +45,6 @@ struct InheritedSignals {
         mesh_reset_signals(&mask, &ignored)
     }
 
-    /// For a process of ours: nothing blocked, nothing ignored.
-    static func reset() {
-        var none = sigset_t()
-        sigemptyset(&none)
-        mesh_reset_signals(&none, &none)
-    }
-
     static func set(of signal: Int32) -> sigset_t {
         var set = sigset_t()
         sigemptyset(&set)

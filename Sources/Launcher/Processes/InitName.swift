@@ -5,6 +5,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 enum InitName {
     static let name = "init"
@@ -12,7 +13,7 @@ enum InitName {
     /// Replaces the launcher's command line by `init` and the words after `--`.
     static func take() {
         let command = SystemText.arguments.drop { $0 != SystemText("--") }.dropFirst()
-        _ = SmallFile.set("/proc/self/comm", to: name)
+        _ = FileBytes.set("/proc/self/comm", to: name)
         let room = SystemText.arguments.reduce(0) { $0 + $1.bytes.count + 1 }
         guard let line = mesh_arguments().pointee else { return }
         let words = ([SystemText(name)] + command).flatMap(\.terminated).prefix(room - 1)

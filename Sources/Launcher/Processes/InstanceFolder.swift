@@ -40,27 +40,33 @@ struct InstanceFolder {
     func fill(_ plan: LaunchPlan) throws(LaunchFailure) {
         let content = InstanceFolder.launchRecord(plan)
         try checked(write(lock, content, content.count), "can't write \(path)/\(InstanceFolder.launchName)")
-        try SmallFile.make(path + "/" + MeshPaths.configurationName, plan.configuration.encoded())
+        try checked(
+            FileBytes.overwrite(path + "/" + MeshPaths.configurationName, with: plan.configuration.encoded()))
         if plan.flags != LaunchFlags() {
             let flags = plan.flags.encoded(of: plan.configuration.workload)
-            try SmallFile.make(path + "/" + MeshPaths.flagsName, flags)
+            try checked(FileBytes.overwrite(path + "/" + MeshPaths.flagsName, with: flags))
         }
-        try SmallFile.make(path + "/" + LaunchRanges.fileName, plan.ownAddress.ranges.file)
-        try SmallFile.make(
-            path + "/resolv.conf", InstanceFolder.resolver(plan.ownAddress.ranges.own), mode: 0o644)
+        try checked(
+            FileBytes.overwrite(path + "/" + LaunchRanges.fileName, with: plan.ownAddress.ranges.file))
+        try checked(
+            FileBytes.overwrite(
+                path + "/resolv.conf", with: InstanceFolder.resolver(plan.ownAddress.ranges.own), mode: 0o644)
+        )
         let hosts = NameFiles.hosts(
             plan.configuration.workload, own: plan.ownAddress.v4,
             host: plan.image?.hostName ?? InstanceFolder.hostName(),
-            file: plan.image == nil ? SmallFile.read("/etc/hosts") ?? [] : [],
+            file: plan.image == nil ? FileBytes.read("/etc/hosts") ?? [] : [],
             hasState: plan.configuration.hasState, known: plan.configuration.names,
             callsOwnInstances: plan.configuration.callsOwnInstances)
-        try SmallFile.make(path + "/hosts", Array(hosts.utf8), mode: 0o644)
+        try checked(FileBytes.overwrite(path + "/hosts", with: Array(hosts.utf8), mode: 0o644))
         for memory in plan.sharedMemory {
             try checked(mkdir(memory.path, 0o700), "can't make the directory \(memory.path)")
         }
         if let image = plan.image {
-            try SmallFile.make(
-                "\(path)/\(InstanceFolder.hostNameName)", Array("\(image.hostName)\n".utf8), mode: 0o644)
+            try checked(
+                FileBytes.overwrite(
+                    "\(path)/\(InstanceFolder.hostNameName)", with: Array("\(image.hostName)\n".utf8),
+                    mode: 0o644))
             try checked(
                 mkdir("\(path)/\(InstanceFolder.rootName)", 0o700), "can't make a directory in \(path)")
         }
@@ -87,7 +93,7 @@ struct InstanceFolder {
     }
 
     private static func resolver(_ range: MeshRange) -> [UInt8] {
-        Array(NameFiles.resolver(host: SmallFile.read("/etc/resolv.conf") ?? [], range: range).utf8)
+        Array(NameFiles.resolver(host: FileBytes.read("/etc/resolv.conf") ?? [], range: range).utf8)
     }
 
     private static func hostName() -> String {
@@ -98,21 +104,21 @@ struct InstanceFolder {
 
     /// The end of the sidecar's log, for an error that would otherwise vanish with the folder.
     func logTail() -> String {
-        guard let text = SmallFile.text(path + "/" + MeshPaths.sidecarLogName) else { return "" }
+        guard let text = FileBytes.text(path + "/" + MeshPaths.sidecarLogName) else { return "" }
         return text.split(separator: "\n").suffix(5).map { "\n  \($0)" }.joined()
     }
 
-    func remove() { Folders.remove(path) }
+    func remove() { _ = try? removeTree(path) }
 
     /// Removes the folders that launchers left that were killed.
     static func sweep(_ paths: MeshPaths) {
         guard let gate = try? gate(paths) else { return }
         defer { close(gate) }
-        for name in Folders.list(paths.instancesFolder) {
+        for name in FileBytes.names(in: paths.instancesFolder) {
             let folder = paths.instancesFolder + "/" + name
             let launch = open(folder + "/" + launchName, O_RDONLY | O_CLOEXEC)
             defer { if launch >= 0 { close(launch) } }
-            if launch < 0 || flock(launch, LOCK_EX | LOCK_NB) == 0 { Folders.remove(folder) }
+            if launch < 0 || flock(launch, LOCK_EX | LOCK_NB) == 0 { _ = try? removeTree(folder) }
         }
     }
 }

@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 enum JobControl {
     /// Stops the launcher, so that the shell sees its job stop, until somebody continues it.
@@ -12,20 +13,16 @@ enum JobControl {
     /// - Parameter channel: becomes readable when the program goes on, or ends.
     static func stop(with signal: Int32, until channel: Int32) {
         let launcher = getpid()
-        let watcher = mesh_fork()
-        if watcher == 0 {
-            mesh_set_parent_death_signal(SIGKILL)
+        let watcher: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
             // Out of the group: what continues or kills the group isn't for the watcher.
             setpgid(0, 0)
             var polled = pollfd(fd: channel, events: Int16(POLLIN), revents: 0)
             while poll(&polled, 1, -1) < 0 {}
             kill(launcher, SIGCONT)
-            _exit(0)
+            return 0
         }
         suspend(with: signal)
-        guard watcher > 0 else { return }
-        kill(watcher, SIGKILL)
-        _ = WaitStatus.wait(for: watcher)
+        if let watcher { ChildProcess.killAndReap(watcher) }
     }
 
     private static func suspend(with signal: Int32) {

@@ -11,6 +11,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 final class LaunchBeginning {
     private(set) var folder: InstanceFolder?
@@ -72,7 +73,7 @@ struct FirstSidecar {
 
     private static func end(_ process: pid_t) {
         kill(process, SIGKILL)
-        _ = WaitStatus.wait(for: process)
+        ChildProcess.wait(for: process)
     }
 
     private static func fix(_ code: Int32) -> String {

@@ -2,6 +2,7 @@
 // itself into the background, as it does unless it is told otherwise.
 
 import Glibc
+import SystemIO
 
 struct LeftBehind {
     struct Process {
@@ -30,7 +31,7 @@ struct LeftBehind {
 
     /// Called before the program's process may be reaped.
     mutating func look(at process: pid_t) {
-        guard LeftBehind.helpers.contains(program), let name = SmallFile.text("/proc/\(process)/comm") else {
+        guard LeftBehind.helpers.contains(program), let name = FileBytes.text("/proc/\(process)/comm") else {
             return
         }
         isWrapper = name != program + "\n"
@@ -79,9 +80,10 @@ struct LeftBehind {
 
     /// This namespace's processes but init, which asks, and those that have ended.
     private static func living(besides sessions: Set<pid_t>) -> [Process] {
-        Folders.list("/proc").compactMap { pid_t($0) }.filter { $0 != getpid() }.compactMap { process in
+        FileBytes.names(in: "/proc").compactMap { pid_t($0) }.sorted().filter { $0 != getpid() }.compactMap {
+            process in
             // "23 (name) S …", and the name may have anything in it.
-            guard let bytes = SmallFile.read("/proc/\(process)/stat"),
+            guard let bytes = FileBytes.read("/proc/\(process)/stat"),
                 let start = bytes.firstIndex(of: UInt8(ascii: "(")),
                 let end = bytes.lastIndex(of: UInt8(ascii: ")")), end + 2 < bytes.count,
                 !"ZX".utf8.contains(bytes[end + 2])

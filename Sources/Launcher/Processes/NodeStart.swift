@@ -47,7 +47,7 @@ enum NodeStart {
     /// What the last node that was started from a launch said before it had a log: why it can't serve.
     static func complaint(_ paths: MeshPaths) -> String? {
         guard answering(paths.topicsSocket) == nil,
-            let text = SmallFile.read(complaintFile(paths), limit: Limits.logLineBytesMaximum)
+            let text = FileBytes.read(complaintFile(paths), limit: Limits.logLineBytesMaximum)
         else { return nil }
         let lines = String(decoding: text, as: UTF8.self).split(separator: "\n")
         return lines.last.map(String.init)

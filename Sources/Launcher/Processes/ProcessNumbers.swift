@@ -4,6 +4,7 @@
 // own in its pidfile and takes itself for running, and several JVMs want the same file of /tmp/hsperfdata_*.
 
 import Glibc
+import SystemIO
 
 enum ProcessNumbers {
     /// Smaller ones are the launcher's only inside a container, where they come again as well.
@@ -16,6 +17,6 @@ enum ProcessNumbers {
     /// as they are.
     static func begin(launcher: pid_t) {
         let number = launcher > ordinary ? launcher : .random(in: ordinary..<everywhere)
-        _ = SmallFile.set("/proc/sys/kernel/ns_last_pid", to: "\(number - 1)")
+        _ = FileBytes.set("/proc/sys/kernel/ns_last_pid", to: "\(number - 1)")
     }
 }

@@ -19,12 +19,12 @@ struct SidecarChildSeed {
     /// Starts it inside A, where the sidecar is, since it makes its namespaces below that one. It is this
     /// process's child.
     func start(in userNamespace: Int32) throws(LaunchFailure) -> pid_t {
-        let child = try checked(mesh_fork(), "can't start \(command[0])", fix: ProcessLimits.fix)
-        guard child == 0 else { return child }
-        guard mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)) == 0 else {
-            fail("can't enter the user namespace: \(errorText(errno))")
+        try Spawn.fork(command[0]) {
+            guard mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)) == 0 else {
+                fail("can't enter the user namespace: \(errorText(errno))")
+            }
+            become()
         }
-        become()
     }
 
     private func become() -> Never {
@@ -38,7 +38,7 @@ struct SidecarChildSeed {
         dup2(null, 1)
         for (index, source) in sources.enumerated() { dup2(source, Int32(index) + 2) }
         _ = mesh_close_range(UInt32(sources.count) + 2, .max)
-        InheritedSignals.reset()
+        ChildProcess.resetSignals()
         mesh_set_parent_death_signal(SIGKILL)
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
         execve(

@@ -32,7 +32,7 @@ struct SidecarSeed {
             dup2(control, SidecarSeed.controlDescriptor)
         }
         _ = mesh_close_range(4, .max)
-        InheritedSignals.reset()
+        ChildProcess.resetSignals()
         mesh_set_parent_death_signal(SIGTERM)
         // The launcher may have died before the line above.
         guard getppid() == launcher else { _exit(ExitCode.ownFailure) }
@@ -44,12 +44,12 @@ struct SidecarSeed {
 
     /// Starts a sidecar from outside A.
     func start(in userNamespace: Int32) throws(LaunchFailure) -> pid_t {
-        let child = try checked(mesh_fork(), "can't start \(executable)", fix: ProcessLimits.fix)
-        guard child == 0 else { return child }
-        guard mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)) == 0 else {
-            StandardStreams.complain("can't enter the user namespace: \(errorText(errno))")
-            _exit(ExitCode.ownFailure)
+        try Spawn.fork(executable) {
+            guard mesh_enter_namespace(userNamespace, Int32(MESH_NEW_USER)) == 0 else {
+                StandardStreams.complain("can't enter the user namespace: \(errorText(errno))")
+                _exit(ExitCode.ownFailure)
+            }
+            become()
         }
-        become()
     }
 }

@@ -18,6 +18,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct SidecarSupervision {
     static let pauseMinimum: UInt64 = 10_000_000
@@ -286,7 +287,7 @@ struct SidecarSupervision {
     private var reloaded: [UInt8]? {
         guard incarnation > 1 else { return nil }
         let file = plan.paths.instanceFolder(plan.instance) + "/" + MeshPaths.configurationName
-        return SmallFile.read(file).flatMap { (try? WorkloadConfiguration(canonical: $0)) == nil ? nil : $0 }
+        return FileBytes.read(file).flatMap { (try? WorkloadConfiguration(canonical: $0)) == nil ? nil : $0 }
     }
 
     private func sendNetwork() {

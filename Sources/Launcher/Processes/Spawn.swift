@@ -19,14 +19,12 @@ enum Spawn {
     ) throws(LaunchFailure) -> Int32 {
         var ends: [Int32] = [-1, -1]
         try checked(pipe(&ends), "pipe")
-        let arguments = CStrings(words)
-        let child = try checked(mesh_fork(), "can't start \(words[0])", fix: ProcessLimits.fix)
-        if child == 0 {
+        let child: pid_t = try fork(words[0]) {
             let stdin = input ?? open("/dev/null", O_RDONLY)
             dup2(stdin, 0)
             dup2(ends[1], 1)
             if isSilent { dup2(open("/dev/null", O_WRONLY), 2) }
-            exec(arguments)
+            ChildProcess.execute(words, environment: OwnEnvironment.pointers())
         }
         close(ends[1])
         defer { close(ends[0]) }
@@ -37,7 +35,7 @@ enum Spawn {
             guard count > 0, output.count <= outputLimit else { break }
             output += chunk[..<count]
         }
-        return WaitStatus.wait(for: child)
+        return ChildProcess.wait(for: child)
     }
 
     /// Starts a program that outlives the launcher, as nobody's child, and doesn't wait for it.
@@ -49,30 +47,24 @@ enum Spawn {
     static func detach(
         _ words: [String], complaints: Int32? = nil, standing: mesh_standing, variables: [String] = []
     ) throws(LaunchFailure) {
-        let arguments = CStrings(words)
-        let child = try checked(mesh_fork(), "can't start \(words[0])", fix: ProcessLimits.fix)
-        if child == 0 {
-            setsid()
-            guard mesh_fork() == 0 else { _exit(0) }
+        let hasStarted: Bool = ChildProcess.forkDetached(inNewSession: true) {
             let null = open("/dev/null", O_RDWR)
             for stream: Int32 in 0...1 { dup2(null, stream) }
             dup2(complaints ?? null, 2)
             chdir("/")
             var standing = standing
             mesh_take_standing(&standing)
-            exec(arguments, variables)
+            ChildProcess.execute(words, environment: OwnEnvironment.pointers(own: variables))
         }
-        _ = WaitStatus.wait(for: child)
+        try checked(hasStarted ? 0 : -1, "can't start \(words[0])", fix: ProcessLimits.fix)
     }
 
-    /// The end of a child's path: no descriptor above the streams, no blocked or ignored signal.
-    private static func exec(_ arguments: CStrings, _ variables: [String] = []) -> Never {
-        _ = mesh_close_range(3, .max)
-        var none = sigset_t()
-        sigemptyset(&none)
-        mesh_reset_signals(&none, &none)
-        execve(arguments.pointers[0]!, arguments.pointers, OwnEnvironment.pointers(own: variables))
-        _exit(ExitCode.notFound)
+    /// `ChildProcess.fork`, whose failure ends the launch and names `subject`.
+    static func fork(_ subject: String, parentDeathSignal: Int32? = nil, _ body: () -> Int32)
+        throws(LaunchFailure) -> pid_t
+    {
+        let child: pid_t? = ChildProcess.fork(parentDeathSignal: parentDeathSignal, body)
+        return try checked(child ?? -1, "can't start \(subject)", fix: ProcessLimits.fix)
     }
 }
 

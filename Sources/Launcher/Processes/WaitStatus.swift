@@ -29,10 +29,4 @@ package enum WaitStatus: Equatable, Sendable {
         }
     }
 
-    /// Waits for one child, and reaps it.
-    static func wait(for child: pid_t) -> Int32 {
-        var status: Int32 = 0
-        while waitpid(child, &status, 0) < 0, errno == EINTR {}
-        return status
-    }
 }

@@ -6,6 +6,7 @@
 import CLinuxShims
 import Glibc
 import Primitives
+import SystemIO
 
 struct HandedDescriptors {
     /// Those that the program gets.
@@ -16,7 +17,7 @@ struct HandedDescriptors {
     /// Looks at all of them. Called before this process opens anything.
     static func take() -> HandedDescriptors {
         var handed = HandedDescriptors()
-        for descriptor in Folders.list("/proc/self/fd").compactMap({ Int32($0) }).sorted()
+        for descriptor in FileBytes.names(in: "/proc/self/fd").compactMap({ Int32($0) }).sorted()
         where descriptor > 2 {
             let flags = fcntl(descriptor, F_GETFD)
             // The list's own is closed again, and a library's wasn't meant to be handed on.

@@ -1,5 +1,6 @@
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 /// Why a launch can't go on: what failed, with which value, and what to do.
 package struct LaunchFailure: Error, Equatable, Sendable, CustomStringConvertible {
@@ -42,4 +43,13 @@ func checked<T: SignedInteger>(
     guard result < 0 else { return result }
     let code = errno
     throw LaunchFailure("\(stage()): \(errorText(code))", fix: fix(code))
+}
+
+/// Writes a file, or says why that failed.
+func checked(_ write: @autoclosure () throws(FileError) -> Void) throws(LaunchFailure) {
+    do { try write() } catch {
+        throw LaunchFailure(
+            "can't write \(error.path): \(errorText(error.code))",
+            fix: error.code == ENOSPC || error.code == EDQUOT ? "make room on that disk" : "")
+    }
 }

@@ -9,6 +9,7 @@
 
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum PolicyFiles {
     /// What an earlier node has left, the one in force first.
@@ -25,7 +26,7 @@ enum PolicyFiles {
     private static func read(_ files: [String]) throws(FileError) -> [[UInt8]] {
         var policies: [[UInt8]] = []
         for path in files {
-            let bytes = try OwnFiles.read(path, byteCountMaximum: Limits.policyBytesMaximum)
+            let bytes = try FileBytes.readPrivate(path, limit: Limits.policyBytesMaximum)
             if let bytes { policies.append(bytes) }
         }
         return policies
@@ -33,20 +34,20 @@ enum PolicyFiles {
 
     /// Keeps what is held, before anybody is told of it.
     static func keep(_ policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
-        try OwnFiles.makeFolder(paths.policyFolder)
+        try Directory.makePrivate(paths.policyFolder)
         // The others first: after a crash on the way one is there twice, and none is lost.
         for (path, bytes) in zip(paths.policyFiles, policies).reversed() {
-            try OwnFiles.replace(path, with: bytes)
+            try FileBytes.replace(path, with: bytes)
         }
-        for path in paths.policyFiles.dropFirst(policies.count) { try OwnFiles.remove(path) }
+        for path in paths.policyFiles.dropFirst(policies.count) { try FileBytes.remove(path) }
     }
 
     /// Other hosts have them too, so none waits for the disk.
     static func keep(replaced policies: [[UInt8]], _ paths: MeshPaths) throws(FileError) {
         let files = replacedFiles(paths)
         for (path, bytes) in zip(files, policies) where try read([path]) != [bytes] {
-            try OwnFiles.replace(path, with: bytes, isDurable: false)
+            try FileBytes.replace(path, with: bytes, isDurable: false)
         }
-        for path in files.dropFirst(policies.count) { try OwnFiles.remove(path) }
+        for path in files.dropFirst(policies.count) { try FileBytes.remove(path) }
     }
 }

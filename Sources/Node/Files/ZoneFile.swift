@@ -3,11 +3,12 @@
 import Logging
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum ZoneFile {
     static func read(_ paths: MeshPaths, _ logger: Logger) -> Zone? {
         do throws(FileError) {
-            return try OwnFiles.read(paths.zoneFile, byteCountMaximum: Limits.zoneBytesMaximum)
+            return try FileBytes.readPrivate(paths.zoneFile, limit: Limits.zoneBytesMaximum)
                 .flatMap { Zone(String(decoding: $0, as: UTF8.self)) }
         } catch {
             // Callers on this host then prefer nobody but those on it, until the runner says it anew.
@@ -18,9 +19,9 @@ enum ZoneFile {
 
     static func keep(_ zone: Zone?, _ paths: MeshPaths, _ logger: Logger) {
         do throws(FileError) {
-            guard let zone else { return try OwnFiles.remove(paths.zoneFile) }
-            try OwnFiles.makeFolder(OwnFiles.parent(of: paths.zoneFile))
-            try OwnFiles.replace(paths.zoneFile, with: Array(zone.name.utf8), isDurable: false)
+            guard let zone else { return try FileBytes.remove(paths.zoneFile) }
+            try Directory.makePrivate(Directory.parent(of: paths.zoneFile))
+            try FileBytes.replace(paths.zoneFile, with: Array(zone.name.utf8), isDurable: false)
         } catch { logger.error("\(error)") }
     }
 }

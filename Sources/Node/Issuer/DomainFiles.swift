@@ -16,6 +16,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 enum DomainFiles {
@@ -46,8 +47,8 @@ enum DomainFiles {
     /// The domain as a node needs it; nil where there is none yet.
     static func published(in paths: MeshPaths) throws(FileError) -> Published? {
         guard
-            let bytes = try OwnFiles.read(
-                paths.trustBundleFile, byteCountMaximum: Limits.trustBundleBytesMaximum)
+            let bytes = try FileBytes.readPrivate(
+                paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum)
         else {
             guard access(paths.trustFolder, F_OK) != 0 else {
                 throw missing(paths.trustBundleFile, paths)
@@ -79,7 +80,7 @@ enum DomainFiles {
 
     /// The domain as its issuer needs it. Makes a local one where this user has none.
     static func issuer(in paths: MeshPaths, at now: Now) throws(FileError) -> IssuerDomain {
-        try OwnFiles.makeFolder(paths.state)
+        try Directory.makePrivate(paths.state)
         let lock = try lock(paths)
         defer { close(lock) }
         guard let published = try published(in: paths) else { return try makeLocal(in: paths, at: now) }
@@ -94,7 +95,7 @@ enum DomainFiles {
                     at: now.wall, for: TestSpans.issuerLifetime, serial: .random(in: 1...UInt64.max))
                 {
                     domain = renewed
-                    try OwnFiles.replace(
+                    try FileBytes.replace(
                         paths.issuerCertificateFile, with: domain.issuerCertificate.encoded)
                 }
             } catch let error as FileError {
@@ -112,8 +113,8 @@ enum DomainFiles {
         var rootKey: SigningKeyPair?
         if let seed = try secret(paths.rootKeyFile, paths) { rootKey = SigningKeyPair(seed: seed) }
         guard
-            let bytes = try OwnFiles.read(
-                paths.issuerCertificateFile, byteCountMaximum: Limits.certificateBytesMaximum)
+            let bytes = try FileBytes.readPrivate(
+                paths.issuerCertificateFile, limit: Limits.certificateBytesMaximum)
         else {
             guard let rootKey else { throw missing(paths.issuerCertificateFile, paths) }
             return try makeIssuer(published, rootKey, in: paths, at: now)
@@ -174,9 +175,9 @@ extension DomainFiles {
         } catch {
             throw FileError(paths.issuerCertificateFile, "\(error)", fix: "check the clock")
         }
-        try OwnFiles.makeFolder(paths.issuerFolder)
-        try OwnFiles.replace(paths.issuerKeyFile, with: seed.bytes)
-        try OwnFiles.replace(paths.issuerCertificateFile, with: certificate.encoded)
+        try Directory.makePrivate(paths.issuerFolder)
+        try FileBytes.replace(paths.issuerKeyFile, with: seed.bytes)
+        try FileBytes.replace(paths.issuerCertificateFile, with: certificate.encoded)
         return IssuerDomain(
             bundle: published.bundle, discoveryKey: published.discoveryKey, issuerKey: key,
             issuerCertificate: certificate, rootKey: rootKey)
@@ -188,20 +189,20 @@ extension DomainFiles {
         _ paths: MeshPaths, _ files: [(path: String, bytes: [UInt8])]
     ) throws(FileError) {
         let fresh = paths.trustFolder + ".new"
-        try OwnFiles.removeFolder(fresh)
+        try removeTree(fresh)
         // Launches of all users read the bundle of a shared node's domain; keys are for it alone everywhere.
         let isShared = RuntimeFolder(paths: paths).isShared
         guard mkdir(fresh, isShared ? 0o711 : 0o700) == 0 else { throw FileError(fresh, call: "mkdir") }
         for file in files {
-            try OwnFiles.write(
-                fresh + file.path.dropFirst(paths.trustFolder.count), file.bytes,
+            try FileBytes.create(
+                fresh + file.path.dropFirst(paths.trustFolder.count), with: file.bytes,
                 mode: isShared && file.path == paths.trustBundleFile ? 0o644 : 0o600)
         }
-        try OwnFiles.synchronize(folder: fresh)
+        try Directory.sync(fresh)
         guard rename(fresh, paths.trustFolder) == 0 else {
             throw FileError(paths.trustFolder, call: "rename")
         }
-        try OwnFiles.synchronize(folder: paths.state)
+        try Directory.sync(paths.state)
     }
 
     private static func hostName() -> String {
@@ -216,7 +217,7 @@ extension DomainFiles {
 extension DomainFiles {
     /// 32 bytes that only this user can read, or nil where there is no such file.
     private static func secret(_ path: String, _ paths: MeshPaths) throws(FileError) -> SecretBytes? {
-        guard var bytes = try OwnFiles.read(path, byteCountMaximum: 4096, isSecret: true) else {
+        guard var bytes = try FileBytes.readPrivate(path, limit: 4096, isSecret: true) else {
             return nil
         }
         defer { SecretMemory.wipe(&bytes) }

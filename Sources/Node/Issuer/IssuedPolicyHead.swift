@@ -12,6 +12,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct IssuedPolicyHead {
     private let paths: MeshPaths
@@ -54,7 +55,7 @@ struct IssuedPolicyHead {
 
     private mutating func readSaved() throws(FileError) {
         let path = paths.issuerPolicyHeadFile
-        if let bytes = try OwnFiles.read(path, byteCountMaximum: Limits.savedPolicyHeadBytesMaximum) {
+        if let bytes = try FileBytes.readPrivate(path, limit: Limits.savedPolicyHeadBytesMaximum) {
             do { saved = try SavedPolicyHead(canonical: bytes) } catch {
                 throw FileError(
                     path, "isn't a policy head (\(error))",
@@ -66,7 +67,7 @@ struct IssuedPolicyHead {
 
     private func readPolicy(_ path: String, _ domain: IssuerDomain) -> SignedPolicy? {
         do {
-            guard let bytes = try OwnFiles.read(path, byteCountMaximum: Limits.policyBytesMaximum) else {
+            guard let bytes = try FileBytes.readPrivate(path, limit: Limits.policyBytesMaximum) else {
                 return nil
             }
             let policy = try SignedPolicy(canonical: bytes)
@@ -89,7 +90,7 @@ struct IssuedPolicyHead {
         }
         if policy.head.epoch > known?.epoch ?? 0 {
             let newest = SavedPolicyHead(domain: domain, head: policy.head)
-            try OwnFiles.replace(paths.issuerPolicyHeadFile, with: newest.encoded())
+            try FileBytes.replace(paths.issuerPolicyHeadFile, with: newest.encoded())
             saved = newest
         }
         revocations = [:]

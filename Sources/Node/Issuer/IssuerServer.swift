@@ -221,14 +221,10 @@ private enum ProcessStart {
     /// When the process started, in clock ticks since boot (field 22 of proc(5)'s stat); nil where there
     /// is no such process.
     static func ticks(of processID: Int32) -> UInt64? {
-        let file = open("/proc/\(processID)/stat", O_RDONLY | O_CLOEXEC)
-        guard file >= 0 else { return nil }
-        defer { close(file) }
-        var bytes = [UInt8](repeating: 0, count: 1024)
-        let count = read(file, &bytes, bytes.count)
+        guard let bytes = FileBytes.read("/proc/\(processID)/stat") else { return nil }
         // The second field, the name, may hold anything; the last parenthesis ends it.
-        guard count > 0, let end = bytes[..<count].lastIndex(of: UInt8(ascii: ")")) else { return nil }
-        let fields = bytes[(end + 1)..<count].split(separator: UInt8(ascii: " "))
+        guard let end = bytes.lastIndex(of: UInt8(ascii: ")")) else { return nil }
+        let fields = bytes[(end + 1)...].split(separator: UInt8(ascii: " "))
         guard fields.count > 19 else { return nil }
         return UInt64(String(decoding: fields[19], as: UTF8.self))
     }

@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 /// Written by one issuer at a time.
 struct RightsFile {
@@ -21,7 +22,7 @@ struct RightsFile {
     func read() -> [SavedRights] {
         do {
             guard
-                let bytes = try OwnFiles.read(path, byteCountMaximum: Limits.issuerRightsBytesMaximum)
+                let bytes = try FileBytes.readPrivate(path, limit: Limits.issuerRightsBytesMaximum)
             else { return [] }
             let (rights, isTorn) = try SavedRights.read(log: bytes)
             if isTorn { NodeProgram.say("\(path): the last line was cut off, and is left out") }
@@ -39,7 +40,7 @@ struct RightsFile {
         known = Dictionary(rights.map { ($0.processID, $0) }) { $1 }
         let bytes = rights.flatMap(\.lines)
         do {
-            try OwnFiles.replace(path, with: bytes, isDurable: false)
+            try FileBytes.replace(path, with: bytes, isDurable: false)
         } catch {
             return NodeProgram.say("rights aren't saved for the next issuer: \(error)")
         }

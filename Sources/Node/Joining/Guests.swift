@@ -61,8 +61,7 @@ final class Guests {
 
     private func restore(at now: Now) {
         do {
-            let bytes = try OwnFiles.read(
-                file, byteCountMaximum: Limits.hostsFileBytesMaximum, isSecret: true)
+            let bytes = try FileBytes.readPrivate(file, limit: Limits.hostsFileBytesMaximum, isSecret: true)
             guard let bytes else { return }
             for saved in try SavedInvitation.list(bytes) {
                 invitations[saved.secret.place] = Invitation(
@@ -80,15 +79,15 @@ final class Guests {
         timer?.cancel()
         timer = nil
         let open = invitations.values.filter { !$0.isUsedUp && now.monotonic < $0.until }
-        guard let next = open.map(\.until).min() else { return try OwnFiles.remove(file) }
+        guard let next = open.map(\.until).min() else { return try FileBytes.remove(file) }
         timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(clamping: (next - now.monotonic).nanoseconds))
         ) { self.tidy() }
-        try OwnFiles.makeFolder(OwnFiles.parent(of: file))
+        try Directory.makePrivate(Directory.parent(of: file))
         let saved = open.map {
             SavedInvitation($0.secret, until: InvitationEnd($0.until, in: Now.boot, at: now))
         }
-        try OwnFiles.replace(file, with: SavedInvitation.encoded(saved))
+        try FileBytes.replace(file, with: SavedInvitation.encoded(saved))
     }
 
     // MARK: Connections

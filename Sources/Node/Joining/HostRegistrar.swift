@@ -130,8 +130,7 @@ struct HostRegistrar {
     /// Of all hosts that the node has seen, whichever manager let them in.
     private func knownNames(_ domain: IssuerDomain, _ revokes: ([UInt8]) -> Bool) -> [String] {
         guard
-            let bytes = try? OwnFiles.read(
-                paths.knownHostsFile, byteCountMaximum: Limits.hostsFileBytesMaximum),
+            let bytes = try? FileBytes.readPrivate(paths.knownHostsFile, limit: Limits.hostsFileBytesMaximum),
             let known = try? KnownHosts(canonical: bytes), known.domain == domain.bundle.id
         else { return [] }
         return known.hosts.values.filter { !revokes($0.issuerKeyID) }.map(\.name)
@@ -221,19 +220,19 @@ struct HostRegistrar {
         guard next.notAfter > current.notAfter, next.notBefore > current.notBefore + .seconds(1) else {
             return
         }
-        try OwnFiles.replace(certificatePath, with: next.encoded)
+        try FileBytes.replace(certificatePath, with: next.encoded)
         NodeProgram.say("this issuer's certificate is renewed")
     }
 
     private func read(at now: Now) throws -> HostRegister {
         var register = HostRegister()
-        if let bytes = try OwnFiles.read(path, byteCountMaximum: Limits.hostsFileBytesMaximum) {
+        if let bytes = try FileBytes.readPrivate(path, limit: Limits.hostsFileBytesMaximum) {
             do { register = try HostRegister(canonical: bytes) } catch {
                 throw FileError(path, "isn't a register of hosts (\(error))", fix: "restore it from a backup")
             }
         }
         do {
-            let bytes = try OwnFiles.read(invitationsPath, byteCountMaximum: Limits.hostsFileBytesMaximum)
+            let bytes = try FileBytes.readPrivate(invitationsPath, limit: Limits.hostsFileBytesMaximum)
             if let bytes { try register.take(invitations: bytes, in: Now.boot, at: now) }
         } catch {
             // Whoever has a code gets another one; the hosts that are in matter more.
@@ -246,13 +245,13 @@ struct HostRegistrar {
     /// A code that was used comes first, so that it isn't good again should the power fail between the two.
     private func save(_ register: HostRegister, at now: Now) throws(FileError) {
         try save(invitationsOf: register, at: now)
-        try OwnFiles.replace(path, with: register.encoded())
+        try FileBytes.replace(path, with: register.encoded())
     }
 
     private func save(invitationsOf register: HostRegister, at now: Now) throws(FileError) {
         guard let bytes = register.invitations(in: Now.boot, at: now) else {
-            return try OwnFiles.remove(invitationsPath)
+            return try FileBytes.remove(invitationsPath)
         }
-        try OwnFiles.replace(invitationsPath, with: bytes)
+        try FileBytes.replace(invitationsPath, with: bytes)
     }
 }

@@ -12,6 +12,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 struct ManagerRegistrar {
@@ -158,7 +159,7 @@ struct ManagerRegistrar {
         guard next != bundle else { return }
         // Launches of all users read the bundle of a shared node's domain.
         let mode: mode_t = RuntimeFolder(paths: paths).isShared ? 0o644 : 0o600
-        try OwnFiles.replace(paths.trustBundleFile, with: next.encoded, mode: mode)
+        try FileBytes.replace(paths.trustBundleFile, with: next.encoded, mode: mode)
         let names = next.roster.managers.map(\.host).joined(separator: ", ")
         NodeProgram.say("the trust bundle has the number \(next.sequence); managers: \(names)")
     }

@@ -76,7 +76,7 @@ struct OperatingKeys {
             domain.bundle.isByActiveRoot(next)
         else { throw FileError(place.certificate, "another host's was offered", fix: "nothing has changed") }
         if isNew, !Durable.rename(place.nextKey, to: place.key) { throw FileError(place.key, call: "rename") }
-        try OwnFiles.replace(place.certificate, with: next.encoded)
+        try FileBytes.replace(place.certificate, with: next.encoded)
     }
 
     /// Key ids of those that are certified now: an operator's first, then the policy's. Copies of another host's aren't here.
@@ -92,12 +92,12 @@ struct OperatingKeys {
     }
 
     private func certificate(_ place: Place) throws(FileError) -> Certificate? {
-        let bytes = try OwnFiles.read(place.certificate, byteCountMaximum: Limits.certificateBytesMaximum)
+        let bytes = try FileBytes.readPrivate(place.certificate, limit: Limits.certificateBytesMaximum)
         return bytes.flatMap { try? Certificate(canonical: $0) }
     }
 
     static func key(_ path: String) throws(FileError) -> SigningKeyPair? {
-        guard var bytes = try OwnFiles.read(path, byteCountMaximum: 4096, isSecret: true) else { return nil }
+        guard var bytes = try FileBytes.readPrivate(path, limit: 4096, isSecret: true) else { return nil }
         defer { SecretMemory.wipe(&bytes) }
         guard bytes.count == 32 else {
             throw FileError(path, "\(bytes.count) bytes, where a key has 32", fix: "restore it from a backup")
@@ -107,13 +107,13 @@ struct OperatingKeys {
 
     private func nextKey(_ place: Place) throws(FileError) -> SigningKeyPair {
         if let pair = try OperatingKeys.key(place.nextKey) { return pair }
-        try OwnFiles.makeFolder(folder)
+        try Directory.makePrivate(folder)
         return try OperatingKeys.makeKey(place.nextKey)
     }
 
     static func makeKey(_ path: String) throws(FileError) -> SigningKeyPair {
         let seed = SecretBytes.random()
-        try OwnFiles.replace(path, with: seed.withUnsafeBytes { Array($0) })
+        try FileBytes.replace(path, with: seed.withUnsafeBytes { Array($0) })
         return SigningKeyPair(seed: seed)
     }
 }

@@ -80,8 +80,8 @@ final class HostCredential {
 
     /// The one that this host's issuer may name.
     private func hostName() -> String? {
-        let bytes = try? OwnFiles.read(
-            paths.issuerCertificateFile, byteCountMaximum: Limits.certificateBytesMaximum)
+        let bytes = try? FileBytes.readPrivate(
+            paths.issuerCertificateFile, limit: Limits.certificateBytesMaximum)
         guard let bytes, let certificate = try? Certificate(canonical: bytes),
             case .host(let host)? = certificate.subject
         else { return nil }

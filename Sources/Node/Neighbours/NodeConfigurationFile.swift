@@ -70,18 +70,16 @@ enum NodeConfigurationFile {
             return nil
         }
         let (written, said) = (drain(output[0]), drain(error[0]))
-        var status: Int32 = 0
-        while waitpid(processID, &status, 0) < 0 && errno == EINTR {}
-        return Child(status: status, output: written, error: said)
+        return Child(status: ChildProcess.wait(for: processID), output: written, error: said)
     }
 
     private static func spawn(_ words: [String], output: Int32, error: Int32) -> pid_t? {
-        ProgramStart(
+        ChildProcess(
             words,
             descriptors: [
                 .null(STDIN_FILENO), .copy(output, to: STDOUT_FILENO), .copy(error, to: STDERR_FILENO),
             ]
-        ).run()
+        ).spawn()
     }
 
     /// All that comes until its end, of which the first 64 KiB are kept.

@@ -39,8 +39,7 @@ struct IssuerProcess {
 
     /// Takes the ended child's status.
     mutating func reap() -> Int32 {
-        var status: Int32 = 0
-        while waitpid(processID, &status, 0) < 0 && errno == EINTR {}
+        let status: Int32 = ChildProcess.wait(for: processID)
         processID = 0
         token = nil
         return status

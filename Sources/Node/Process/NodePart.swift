@@ -15,7 +15,7 @@ enum NodePart {
     static func start(
         _ name: String, handing descriptors: [Int32], log: Int32? = nil
     ) throws(SystemError) -> pid_t {
-        var start = ProgramStart(
+        var start = ChildProcess(
             ["mesh-node", name], descriptors: [.null(STDIN_FILENO), .null(STDOUT_FILENO)])
         if let log { start.descriptors.append(.copy(log, to: STDERR_FILENO)) }
         // First out of each other's way, and no farther up than a low limit of open files allows.
@@ -26,7 +26,7 @@ enum NodePart {
         start.descriptors += apart.map { .close($0) }
         // The node has blocked some, SIGTERM among them, which may end the part.
         (start.program, start.unblocksSignals) = ("/proc/self/exe", true)
-        guard let processID = start.run() else { throw SystemError("start mesh-node \(name)", code: errno) }
+        guard let processID = start.spawn() else { throw SystemError("start mesh-node \(name)", code: errno) }
         return processID
     }
 

@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import Synchronization
+import SystemIO
 
 /// An epoll of pidfds and of one signalfd. `watch` and `forget` may be called from any thread: the kernel
 /// keeps the set. Only `run`'s thread reads events.

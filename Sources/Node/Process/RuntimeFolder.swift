@@ -24,8 +24,10 @@ struct RuntimeFolder {
     static func claim(_ paths: MeshPaths) throws(FileError) -> Outcome {
         let folder = RuntimeFolder(paths: paths)
         // Of a shared node's only the folder in it is its own.
-        if !folder.isShared { try OwnFiles.makeFolder(paths.runtime, mode: folder.isSystem ? 0o755 : 0o700) }
-        try OwnFiles.makeFolder(paths.nodeFolder, mode: folder.isSystem ? 0o711 : 0o700)
+        if !folder.isShared {
+            try Directory.makePrivate(paths.runtime, mode: folder.isSystem ? 0o755 : 0o700)
+        }
+        try Directory.makePrivate(paths.nodeFolder, mode: folder.isSystem ? 0o711 : 0o700)
         let lock = open(paths.nodeLock, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0o600)
         guard lock >= 0 else { throw FileError(paths.nodeLock, call: "open") }
         // The descriptor is kept open, and so the lock held, until the process ends.

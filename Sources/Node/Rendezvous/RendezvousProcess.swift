@@ -102,9 +102,7 @@ final class RendezvousProcess {
     /// It isn't ended by force, which this process has no right to: without a channel it ends by itself.
     private func wait(for processID: pid_t) {
         connection = nil
-        var status: Int32 = 0
-        let result = waitpid(processID, &status, WNOHANG)
-        guard result == 0 || result < 0 && errno == EINTR else {
+        if let status = ChildProcess.reapIfEnded(processID) {
             if !isEnding { ended("its process ended with status \(status)") }
             return
         }

@@ -5,6 +5,7 @@ import Logging
 import Primitives
 import Rendezvous
 import SidecarProtocol
+import SystemIO
 
 struct TableNodesFile {
     private static let schema: UInt64 = 1
@@ -16,7 +17,7 @@ struct TableNodesFile {
     /// - Parameter bootstrap: the names by which they were found; by others there may be another table.
     func read(of bootstrap: [String]) -> [Place] {
         do throws(FileError) {
-            guard let bytes = try OwnFiles.read(path, byteCountMaximum: Self.byteCountMaximum),
+            guard let bytes = try FileBytes.readPrivate(path, limit: Self.byteCountMaximum),
                 case .array(let parts)? = try? CBOR(canonical: bytes), parts.count >= 3,
                 parts[0] == .unsigned(Self.schema), parts[1] == .array(bootstrap.map { .text($0) })
             else { return [] }
@@ -33,8 +34,8 @@ struct TableNodesFile {
             .unsigned(Self.schema), .array(bootstrap.map { .text($0) }), places.item,
         ]).encoded()
         do throws(FileError) {
-            try OwnFiles.makeFolder(OwnFiles.parent(of: path))
-            try OwnFiles.replace(path, with: bytes, isDurable: false)
+            try Directory.makePrivate(Directory.parent(of: path))
+            try FileBytes.replace(path, with: bytes, isDurable: false)
         } catch { logger.notice("\(error)") }
     }
 }

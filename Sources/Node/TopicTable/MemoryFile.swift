@@ -3,6 +3,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct MemoryFile {
     private let paths: MeshPaths
@@ -14,8 +15,8 @@ struct MemoryFile {
 
     /// What an earlier node has left; nil where there is none.
     func read() throws(FileError) -> [UInt8]? {
-        try OwnFiles.makeFolder(paths.tombstonesFolder)
-        return try OwnFiles.read(paths.nodeMemoryFile, byteCountMaximum: Limits.nodeMemoryBytesMaximum)
+        try Directory.makePrivate(paths.tombstonesFolder)
+        return try FileBytes.readPrivate(paths.nodeMemoryFile, limit: Limits.nodeMemoryBytesMaximum)
     }
 
     /// - Parameter all: what is to be known now, this included, for a file that is begun anew.
@@ -30,8 +31,8 @@ struct MemoryFile {
     private mutating func rewrite(_ bytes: [UInt8]) throws(FileError) {
         if descriptor >= 0 { close(descriptor) }
         descriptor = -1
-        try OwnFiles.makeFolder(paths.tombstonesFolder)
-        try OwnFiles.replace(paths.nodeMemoryFile, with: bytes, isDurable: false)
+        try Directory.makePrivate(paths.tombstonesFolder)
+        try FileBytes.replace(paths.nodeMemoryFile, with: bytes, isDurable: false)
         descriptor = open(paths.nodeMemoryFile, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW)
         byteCount = bytes.count
         // So each byte is written twice on average, however many there are.

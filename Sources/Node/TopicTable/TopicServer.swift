@@ -356,7 +356,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private func restoreHosts() {
         let path = folder.paths.knownHostsFile
         do throws(FileError) {
-            guard let bytes = try OwnFiles.read(path, byteCountMaximum: Limits.hostsFileBytesMaximum) else {
+            guard let bytes = try FileBytes.readPrivate(path, limit: Limits.hostsFileBytesMaximum) else {
                 return
             }
             handle(.savedHosts(bytes))
@@ -368,8 +368,8 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private func persist(hosts bytes: [UInt8]) {
         let path = folder.paths.knownHostsFile
         do throws(FileError) {
-            try OwnFiles.makeFolder(OwnFiles.parent(of: path))
-            try OwnFiles.replace(path, with: bytes, isDurable: false)
+            try Directory.makePrivate(Directory.parent(of: path))
+            try FileBytes.replace(path, with: bytes, isDurable: false)
         } catch { logger.error("\(error)") }
         neighbours?.know(table.hosts(at: .current()))
     }
@@ -424,7 +424,7 @@ final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
 
     private func remove(_ path: String) {
         do {
-            guard try OwnFiles.removeFolder(path) else { return }
+            guard try removeTree(path) else { return }
             logger.info("removed \(path), which its launcher left behind")
         } catch {
             logger.error("\(error)")

@@ -4,6 +4,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct Alerting {
     /// How this host gets on with one receiver.
@@ -35,7 +36,7 @@ struct Alerting {
     init(_ paths: MeshPaths) {
         self.paths = paths
         status =
-            OwnFile.read(paths.alertStatusFile, atMost: Limits.alertFileBytesMaximum)
+            FileBytes.read(paths.alertStatusFile, limit: Limits.alertFileBytesMaximum, followsLink: false)
             .flatMap(AlertStatus.init(canonical:)) ?? AlertStatus()
         saved = status
         _ = readSettings()
@@ -49,8 +50,10 @@ struct Alerting {
         guard found != stamp else { return false }
         stamp = found
         guard
-            let read = OwnFile.read(paths.alertSettingsFile, atMost: Limits.alertFileBytesMaximum)
-                .flatMap(AlertSettings.init(canonical:)), read.replaces(settings)
+            let read = FileBytes.read(
+                paths.alertSettingsFile, limit: Limits.alertFileBytesMaximum, followsLink: false
+            )
+            .flatMap(AlertSettings.init(canonical:)), read.replaces(settings)
         else { return false }
         follow(read)
         return true
@@ -75,12 +78,12 @@ struct Alerting {
     /// On a full disk both stay in memory, and are tried again in the next round.
     mutating func save() {
         status.settingsTime = settings.time
-        guard isUnsaved || status != saved, (try? OwnFile.makeFolder(paths.alertsFolder)) != nil else {
+        guard isUnsaved || status != saved, (try? makeOwnDirectory(paths.alertsFolder)) != nil else {
             return
         }
-        if isUnsaved, (try? OwnFile.replace(paths.alertSettingsFile, settings.encoded())) != nil {
+        if isUnsaved, (try? FileBytes.replace(paths.alertSettingsFile, with: settings.encoded())) != nil {
             isUnsaved = false
         }
-        if OwnFile.note(status.encoded(), in: paths.alertStatusFile) { saved = status }
+        if FileBytes.replaceOrReuse(paths.alertStatusFile, with: status.encoded()) { saved = status }
     }
 }

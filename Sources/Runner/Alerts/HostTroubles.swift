@@ -90,7 +90,8 @@ struct HostTroubles {
         {
             found.append(Trouble(.certificate, "the domain's root", on: host, "it ends at \(root.rfc3339)"))
         }
-        let sites = OwnFile.read(paths.siteTroublesFile, atMost: Limits.alertFileBytesMaximum)
+        let sites = FileBytes.read(
+            paths.siteTroublesFile, limit: Limits.alertFileBytesMaximum, followsLink: false)
         guard case .array(let items)? = sites.flatMap({ try? CBOR(canonical: $0) }) else { return found }
         return found
             + items.compactMap(Trouble.init).map { Trouble(.certificate, $0.name, on: host, $0.text) }

@@ -82,8 +82,8 @@ extension Runner {
 
     private func takeDeliveries(_ view: AlertLedger.View, at now: MonotonicTime) {
         for (id, var channel) in alerting.channels {
-            var status: Int32 = 0
-            guard let (process, message) = channel.running, waitpid(process, &status, WNOHANG) != 0 else {
+            guard let (process, message) = channel.running, let status = ChildProcess.reapIfEnded(process)
+            else {
                 continue
             }
             channel.running = nil

@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct InstanceSearch {
     let paths: MeshPaths
@@ -15,10 +16,13 @@ struct InstanceSearch {
     mutating func orders(of process: pid_t) -> String? {
         if let path = found[process] { return path }
         // Root's launches for other users have folders of their own.
-        let others = OwnFile.list(paths.runtime + "/user").map { "\(paths.runtime)/user/\($0)/instances" }
+        let others = FileBytes.names(in: paths.runtime + "/user").map {
+            "\(paths.runtime)/user/\($0)/instances"
+        }
         for folder in [paths.instancesFolder] + (geteuid() == 0 ? others : []) {
-            for name in OwnFile.list(folder) {
-                guard let record = OwnFile.read("\(folder)/\(name)/launch", atMost: 4096),
+            for name in FileBytes.names(in: folder) {
+                guard
+                    let record = FileBytes.read("\(folder)/\(name)/launch", limit: 4096, followsLink: false),
                     case .array(let parts)? = try? CBOR(canonical: record),
                     parts.first == .unsigned(UInt64(process))
                 else { continue }
@@ -39,7 +43,7 @@ struct InstanceSearch {
     /// The config that its sidecar runs by.
     mutating func configuration(of process: pid_t) -> WorkloadConfiguration? {
         path(MeshPaths.configurationName, of: process)
-            .flatMap { OwnFile.read($0, atMost: Limits.configurationBytesMaximum) }
+            .flatMap { FileBytes.read($0, limit: Limits.configurationBytesMaximum, followsLink: false) }
             .flatMap { try? WorkloadConfiguration(canonical: $0) }
     }
 

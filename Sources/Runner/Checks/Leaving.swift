@@ -6,6 +6,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Runner {
     /// Asks a launch to end.
@@ -48,7 +49,10 @@ extension InstanceSupervisor {
 extension InstanceSearch {
     /// What its launcher knows (`LaunchSpeech`); 0 for one of an earlier release, and before it has begun.
     fileprivate mutating func speech(of process: pid_t) -> UInt64 {
-        guard let record = path("launch", of: process).flatMap({ OwnFile.read($0, atMost: 4096) }),
+        guard
+            let record = path("launch", of: process).flatMap({
+                FileBytes.read($0, limit: 4096, followsLink: false)
+            }),
             case .array(let parts)? = try? CBOR(canonical: record), parts.count > 3,
             case .unsigned(let speech) = parts[3]
         else { return 0 }

@@ -4,20 +4,24 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum CompiledFile {
     /// Best effort: without it mesh-launch calls `mesh config compile`.
     static func keep(_ spec: WorkloadSpec, _ files: ManagedFiles) {
         let file = files.configuration(spec.workload)
-        for name in OwnFile.list(files.folder(spec.workload)) where name.hasPrefix("config.yaml.") {
+        for name in FileBytes.names(in: files.folder(spec.workload)) where name.hasPrefix("config.yaml.") {
             unlink("\(files.folder(spec.workload))/\(name)")
         }
         guard spec.typed?.workload == spec.workload else {
             return
         }
         let bundle =
-            OwnFile.read(files.paths.withDomain.trustBundleFile, atMost: Limits.trustBundleBytesMaximum) ?? []
+            FileBytes.read(
+                files.paths.withDomain.trustBundleFile, limit: Limits.trustBundleBytesMaximum,
+                followsLink: false) ?? []
         let kept = files.paths.compiledFile(spec.configuration, in: bundle)
-        try? OwnFile.replace(MeshPaths.compiledFile(kept, beside: file), spec.compiled, isSynced: false)
+        try? FileBytes.replace(
+            MeshPaths.compiledFile(kept, beside: file), with: spec.compiled, isDurable: false)
     }
 }

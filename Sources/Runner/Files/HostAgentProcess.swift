@@ -19,7 +19,7 @@ struct HostAgentProcess {
 
     /// - Parameter domain: nil where this host is in none.
     mutating func tend(_ own: Placing, _ domain: Placing?, _ launch: Launch, at now: MonotonicTime) {
-        if let running = process, waitpid(running, nil, WNOHANG) != 0 {
+        if let running = process, ChildProcess.reapIfEnded(running) != nil {
             (process, startsAt) = (nil, now + .seconds(5))
         }
         if let due = startsAt, due <= now { startsAt = nil }
@@ -42,27 +42,11 @@ struct HostAgentProcess {
     }
 
     private static func start(_ launch: Launch) -> pid_t? {
-        let program =
-            launch.program[..<(launch.program.lastIndex(of: "/") ?? launch.program.startIndex)] + "/mesh"
         let paths = launch.files.paths
         let own = [
             "MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)",
             "PATH=/usr/local/bin:/usr/bin:/bin",
         ]
-        let arguments = CStrings([String(program), "host-agent"])
-        let variables = CStrings(Launch.merged([launch.environment, own]))
-        defer {
-            arguments.free()
-            variables.free()
-        }
-        let child = mesh_fork()
-        guard child == 0 else { return child > 0 ? child : nil }
-        mesh_set_parent_death_signal(SIGKILL)
-        _ = mesh_close_range(3, .max)
-        var none = sigset_t()
-        sigemptyset(&none)
-        mesh_reset_signals(&none, &none)
-        execve(String(program), arguments.pointers, variables.pointers)
-        _exit(127)
+        return launch.run(mesh: ["host-agent"], with: own, parentDeathSignal: SIGKILL)
     }
 }

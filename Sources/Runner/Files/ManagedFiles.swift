@@ -10,6 +10,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct ManagedFiles {
     /// What is known of one at a runner's start.
@@ -40,24 +41,25 @@ struct ManagedFiles {
         throws(RunnerFailure)
     {
         let name = spec.workload
-        try OwnFile.makeFolder(paths.keptFolder)
-        try OwnFile.makeFolder("\(paths.keptFolder)/\(name.namespace)")
-        try OwnFile.makeFolder(folder(name))
+        try makeOwnDirectory(paths.keptFolder)
+        try makeOwnDirectory("\(paths.keptFolder)/\(name.namespace)")
+        try makeOwnDirectory(folder(name))
         let epoch: CBOR = placement.scope == .host ? .null : .unsigned(placement.epoch)
         let content = CBOR.array([
             .bytes(spec.encoded()), .bool(isWanted), epoch, .unsigned(placement.version),
         ])
-        try OwnFile.update(folder(name) + "/wish", content.encoded(), isSynced: false)
+        try checked(FileBytes.update(folder(name) + "/wish", with: content.encoded(), isDurable: false))
         try saveConfiguration(spec)
     }
 
     func saveConfiguration(_ spec: WorkloadSpec) throws(RunnerFailure) {
-        try OwnFile.update(configuration(spec.workload), spec.configuration, isSynced: false)
+        try checked(
+            FileBytes.update(configuration(spec.workload), with: spec.configuration, isDurable: false))
     }
 
     func remove(_ name: WorkloadName) {
         let folder = folder(name)
-        for file in OwnFile.list(folder) { unlink("\(folder)/\(file)") }
+        for file in FileBytes.names(in: folder) { unlink("\(folder)/\(file)") }
         rmdir(folder)
         rmdir("\(paths.keptFolder)/\(name.namespace)")
     }
@@ -70,12 +72,14 @@ struct ManagedFiles {
             return
         }
         // Where there is no room, it runs again once another runner begins.
-        try? OwnFile.replace(path, Array("\(waitStatus) \(boot)".utf8))
+        try? FileBytes.replace(path, with: Array("\(waitStatus) \(boot)".utf8))
     }
 
     /// How it ended, since the host began.
     func end(of name: WorkloadName) -> ProcessEnd? {
-        let text = OwnFile.read(folder(name) + "/end", atMost: 64).map { String(decoding: $0, as: UTF8.self) }
+        let text = FileBytes.read(folder(name) + "/end", limit: 64, followsLink: false).map {
+            String(decoding: $0, as: UTF8.self)
+        }
         guard let parts = text?.split(separator: " "), parts.count == 2, let status = Int32(parts[0]),
             String(parts[1]) == ManagedFiles.boot
         else { return nil }
@@ -83,7 +87,7 @@ struct ManagedFiles {
     }
 
     private static var boot: String? {
-        OwnFile.read("/proc/sys/kernel/random/boot_id", atMost: 64).map {
+        FileBytes.read("/proc/sys/kernel/random/boot_id", limit: 64).map {
             String(decoding: $0.prefix(36), as: UTF8.self)
         }
     }
@@ -91,8 +95,8 @@ struct ManagedFiles {
     /// All that was wanted; what can't be read is told and left alone.
     func load(complain: (String) -> Void) -> [Known] {
         var found: [Known] = []
-        for namespace in OwnFile.list(paths.keptFolder) {
-            for name in OwnFile.list("\(paths.keptFolder)/\(namespace)") {
+        for namespace in FileBytes.names(in: paths.keptFolder) {
+            for name in FileBytes.names(in: "\(paths.keptFolder)/\(namespace)") {
                 let path = "\(paths.keptFolder)/\(namespace)/\(name)/wish"
                 if var known = ManagedFiles.read(path) {
                     // The part behind the point, which no name has, counts from 1.
@@ -110,7 +114,7 @@ struct ManagedFiles {
     }
 
     private static func read(_ path: String) -> Known? {
-        guard let bytes = OwnFile.read(path, atMost: Limits.runnerFrameBytesMaximum),
+        guard let bytes = FileBytes.read(path, limit: Limits.runnerFrameBytesMaximum, followsLink: false),
             case .array(let parts)? = try? CBOR(canonical: bytes), parts.count >= 2,
             case .bytes(let content) = parts[0], case .bool(let isWanted) = parts[1],
             let spec = try? WorkloadSpec(canonical: content)

@@ -20,16 +20,18 @@ struct OrderFiles {
 
     func load() -> [(key: String, bytes: [UInt8])] {
         let folder = paths.ordersFolder(scope)
-        return OwnFile.list(folder).filter { !$0.hasSuffix(OwnFile.draftSuffix) }.compactMap { name in
-            OwnFile.read("\(folder)/\(name)", atMost: Limits.runnerFrameBytesMaximum).map {
+        return FileBytes.names(in: folder).filter { !$0.hasSuffix(FileBytes.draftSuffix) }.compactMap {
+            name in
+            FileBytes.read("\(folder)/\(name)", limit: Limits.runnerFrameBytesMaximum, followsLink: false).map
+            {
                 (String(name.map { $0 == "+" ? "/" : $0 }), $0)
             }
         }
     }
 
     mutating func save(_ bytes: [UInt8], as key: String, isSynced: Bool = true) throws(RunnerFailure) {
-        try OwnFile.makeFolder(paths.ordersFolder(scope))
-        try OwnFile.update(paths.orderFile(key, scope), bytes, isSynced: isSynced)
+        try makeOwnDirectory(paths.ordersFolder(scope))
+        try checked(FileBytes.update(paths.orderFile(key, scope), with: bytes, isDurable: isSynced))
         unsaved[key] = nil
     }
 

@@ -10,25 +10,25 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 enum SessionMove {
     static func run(from session: MeshPaths, to lasting: MeshPaths) throws(RunnerFailure) {
         guard session.runtime != lasting.runtime, isFolder(session.nodeFolder) else { return }
-        try OwnFile.makeFolder(lasting.nodeFolder)
-        try OwnFile.makeFolder(lasting.instancesFolder)
+        try makeOwnDirectory(lasting.nodeFolder)
+        try makeOwnDirectory(lasting.instancesFolder)
         // A sidecar that misses its node has another one started within a tenth of a second.
         for _ in 0..<50 where isFolder(session.nodeFolder) {
             endNode(session)
-            if let rights = OwnFile.read(session.issuerRightsFile, atMost: 1 << 20) {
-                try OwnFile.replace(lasting.issuerRightsFile, rights)
+            if let rights = FileBytes.read(session.issuerRightsFile, limit: 1 << 20, followsLink: false) {
+                try checked(FileBytes.replace(lasting.issuerRightsFile, with: rights))
             }
             let former = session.nodeFolder + ".former"
             rename(session.nodeFolder, former)
             symlink(lasting.nodeFolder, session.nodeFolder)
-            for name in OwnFile.list(former) { unlink("\(former)/\(name)") }
-            rmdir(former)
+            _ = try? removeTree(former)
         }
-        for name in OwnFile.list(session.instancesFolder) {
+        for name in FileBytes.names(in: session.instancesFolder) {
             symlink("\(session.instancesFolder)/\(name)", "\(lasting.instancesFolder)/\(name)")
         }
     }

@@ -4,6 +4,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct VolumeUses {
     private let paths: MeshPaths
@@ -12,7 +13,8 @@ struct VolumeUses {
 
     init(paths: MeshPaths) {
         self.paths = paths
-        let bytes = OwnFile.read(paths.volumeUsesFile, atMost: Limits.runnerFrameBytesMaximum)
+        let bytes = FileBytes.read(
+            paths.volumeUsesFile, limit: Limits.runnerFrameBytesMaximum, followsLink: false)
         guard let bytes, case .map(let pairs)? = try? CBOR(canonical: bytes) else { return }
         for pair in pairs {
             if case .text(let volume) = pair.key, case .unsigned(let time) = pair.value {
@@ -28,7 +30,7 @@ struct VolumeUses {
         noted = noted.filter { FileFacts.changeTime(folder(of: $0.key)) != nil || volumes.contains($0.key) }
         let pairs = noted.map { CBOR.Pair(.text($0.key), .unsigned($0.value)) }
         // On a full disk the volume's own folder tells nearly the same.
-        try? OwnFile.replace(paths.volumeUsesFile, CBOR.map(pairs).encoded(), isSynced: false)
+        try? FileBytes.replace(paths.volumeUsesFile, with: CBOR.map(pairs).encoded(), isDurable: false)
     }
 
     /// - Parameter inUse: those whose programs run now.
@@ -44,17 +46,19 @@ struct VolumeUses {
 
     /// Puts the named volumes of this host, and its records of them and of copies, into its status.
     static func survey(_ paths: MeshPaths, into facts: inout HostPlacer.Facts) {
-        func names(_ folder: String) -> [String] { OwnFile.list(folder).filter { !$0.hasPrefix(".") } }
+        func names(_ folder: String) -> [String] { FileBytes.names(in: folder).filter { !$0.hasPrefix(".") } }
         let folder = paths.volumesFolder
         let all = names(folder).flatMap { space in names("\(folder)/\(space)").map { "\(space)/\($0)" } }
         let aside = all.filter { $0.contains("@") }.suffix(Limits.statusVolumesAsideMaximum)
         facts.volumes = Set(all.filter { !$0.contains("@") } + aside)
         facts.details.copiesVolumes = true
-        facts.details.volumeRecords = OwnFile.list(paths.volumeRecordsFolder).filter { !$0.contains(".") }
-            .compactMap { name in
-                OwnFile.read("\(paths.volumeRecordsFolder)/\(name)", atMost: 1 << 16)
-                    .flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
-            }
+        facts.details.volumeRecords = FileBytes.names(in: paths.volumeRecordsFolder).filter {
+            !$0.contains(".")
+        }
+        .compactMap { name in
+            FileBytes.read("\(paths.volumeRecordsFolder)/\(name)", limit: 1 << 16, followsLink: false)
+                .flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
+        }
         for volume in facts.volumes
         where facts.details.record(of: volume) == nil && access(paths.frozenMark(of: volume), F_OK) == 0 {
             facts.volumes.remove(volume)
@@ -64,7 +68,7 @@ struct VolumeUses {
     /// Another one once a volume has come or gone, or was filled anew.
     static func stamp(_ paths: MeshPaths) -> [Int] {
         let folder = paths.volumesFolder
-        return OwnFile.list(folder).flatMap { space -> [Int] in
+        return FileBytes.names(in: folder).flatMap { space -> [Int] in
             var status = stat()
             guard lstat("\(folder)/\(space)", &status) == 0 else { return [] }
             return [Int(status.st_mtim.tv_sec), Int(status.st_mtim.tv_nsec)]

@@ -60,14 +60,15 @@ struct DomainManagerKeys {
     {
         for folder in [paths.policyKeyFolder, paths.policyFolder] {
             guard
-                let bytes = OwnFile.read(
-                    folder + "/placement.cert", atMost: Limits.certificateBytesMaximum + 1)
+                let bytes = FileBytes.read(
+                    folder + "/placement.cert", limit: Limits.certificateBytesMaximum + 1, followsLink: false)
             else { continue }
             if isKnown, let own, own.certificate.encoded == bytes, now < own.certificate.notAfter {
                 return own
             }
             guard let certificate = try? Certificate(canonical: bytes),
-                let seed = OwnFile.read(folder + "/placement.key", atMost: 32), seed.count == 32,
+                let seed = FileBytes.read(folder + "/placement.key", limit: 32, followsLink: false),
+                seed.count == 32,
                 let key = ManagerKey(SigningKeyPair(seed: seed), certificate, trust, at: now)
             else { continue }
             return key

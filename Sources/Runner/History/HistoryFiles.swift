@@ -30,7 +30,7 @@ struct HistoryFiles {
     init(_ paths: MeshPaths) {
         self.paths = paths
         var pages: [Int: [HistoryEntry]] = [:]
-        for number in OwnFile.list(paths.ownHistoryFolder).compactMap({ Int($0) }) {
+        for number in FileBytes.names(in: paths.ownHistoryFolder).compactMap({ Int($0) }) {
             pages[number] =
                 HistoryFiles.read("\(paths.ownHistoryFolder)/\(number)")
                 .flatMap(HistoryPage.init(canonical:))?.entries
@@ -39,7 +39,7 @@ struct HistoryFiles {
     }
 
     private static func read(_ path: String) -> [UInt8]? {
-        OwnFile.read(path, atMost: Limits.sharedPageBytesMaximum)
+        FileBytes.read(path, limit: Limits.sharedPageBytesMaximum, followsLink: false)
     }
 
     mutating func add(_ entry: HistoryEntry) { journal.add(entry) }
@@ -66,11 +66,11 @@ struct HistoryFiles {
 
     private func write(_ bytes: [UInt8], as number: Int, in folder: String) -> Bool {
         do throws(RunnerFailure) {
-            if !OwnFile.isPrivateFolder(folder) {
-                try OwnFile.makeFolder(paths.historyFolder)
-                try OwnFile.makeFolder(folder)
+            if !Directory.isPrivate(folder) {
+                try makeOwnDirectory(paths.historyFolder)
+                try makeOwnDirectory(folder)
             }
-            return OwnFile.note(bytes, in: "\(folder)/\(number)")
+            return FileBytes.replaceOrReuse("\(folder)/\(number)", with: bytes)
         } catch { return false }
     }
 
@@ -103,7 +103,7 @@ struct HistoryFiles {
         let folder = "\(paths.otherHistoriesFolder)/\(host)"
         guard HistoryFiles.read("\(folder)/\(number)") != bytes,
             access(folder, F_OK) == 0
-                || OwnFile.list(paths.otherHistoriesFolder).count < Limits.historyHostsMaximum
+                || FileBytes.names(in: paths.otherHistoriesFolder).count < Limits.historyHostsMaximum
         else { return }
         _ = write(bytes, as: number, in: folder)
     }

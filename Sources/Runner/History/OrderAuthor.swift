@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 struct OrderAuthor {
     /// `root`, or `ann as root` behind sudo.
@@ -13,7 +14,7 @@ struct OrderAuthor {
         var (process, id): (pid_t, uid_t) = (0, 0)
         guard mesh_peer_credentials(socket, &process, &id) == 0 else { return }
         func words(_ file: String) -> [String] {
-            (OwnFile.read("/proc/\(process)/\(file)", atMost: 1 << 18) ?? []).split(separator: 0)
+            (FileBytes.read("/proc/\(process)/\(file)", limit: 1 << 18) ?? []).split(separator: 0)
                 .map { String(decoding: $0, as: UTF8.self) }
         }
         user = getpwuid(id).map { String(cString: $0.pointee.pw_name) } ?? "user \(id)"

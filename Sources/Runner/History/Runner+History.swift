@@ -28,12 +28,12 @@ struct HistoryState {
 
     init(_ paths: MeshPaths) {
         files = HistoryFiles(paths)
-        let boot = OwnFile.read("/proc/sys/kernel/random/boot_id", atMost: 64)
-        let former = OwnFile.read(paths.historyFolder + "/boot", atMost: 64)
+        let boot = FileBytes.read("/proc/sys/kernel/random/boot_id", limit: 64)
+        let former = FileBytes.read(paths.historyFolder + "/boot", limit: 64, followsLink: false)
         hasBooted = former != nil && former != boot
         if former != boot {
-            try? OwnFile.makeFolder(paths.historyFolder)
-            try? OwnFile.replace(paths.historyFolder + "/boot", boot ?? [], isSynced: false)
+            try? makeOwnDirectory(paths.historyFolder)
+            try? FileBytes.replace(paths.historyFolder + "/boot", with: boot ?? [], isDurable: false)
         }
         guard hasBooted || files.journal.pages.isEmpty else { return }
         let text = hasBooted ? "the host has started again" : "the history of this host begins"
@@ -147,7 +147,9 @@ extension Runner {
         for entry in keeper.kept.values {
             guard case .running(let process, _) = entry.phase, keeper.begun[process] != nil,
                 let path = instances.path(MeshPaths.programsName, of: process),
-                let programs = OwnFile.read(path, atMost: 1 << 16).flatMap({ ProgramStanding.read($0) })
+                let programs = FileBytes.read(path, limit: 1 << 16, followsLink: false).flatMap({
+                    ProgramStanding.read($0)
+                })
             else { continue }
             for program in programs {
                 let ends = program.restarts + (program.startsAgain ? 1 : 0)
@@ -176,7 +178,7 @@ extension Runner {
         let path = files.paths.refusedCallsFile
         guard access(path, F_OK) == 0, rename(path, path + ".taken") == 0 else { return }
         defer { unlink(path + ".taken") }
-        for line in (OwnFile.read(path + ".taken", atMost: 1 << 20) ?? []).split(
+        for line in (FileBytes.read(path + ".taken", limit: 1 << 20, followsLink: false) ?? []).split(
             separator: UInt8(ascii: "\n"))
         {
             let parts = String(decoding: line, as: UTF8.self).split(separator: " ", maxSplits: 3).map(

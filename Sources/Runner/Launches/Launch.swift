@@ -38,9 +38,8 @@ struct Launch {
             arguments.free()
             variables.free()
         }
-        let child = mesh_fork()
-        guard child >= 0 else { throw RunnerFailure("can't start mesh-launch", code: errno) }
-        if child == 0 { become(spec, output, arguments, variables) }
+        let child: pid_t? = ChildProcess.fork { become(spec, output, arguments, variables) }
+        guard let child else { throw RunnerFailure("can't start mesh-launch", code: errno) }
         return child
     }
 
@@ -61,9 +60,7 @@ struct Launch {
         do throws(RunnerFailure) {
             try Preparing(preparation: spec.preparation, variables: variables).run()
         } catch { Launch.give(error.description) }
-        var none = sigset_t()
-        sigemptyset(&none)
-        mesh_reset_signals(&none, &none)
+        ChildProcess.resetSignals()
         execve(program, arguments.pointers, variables.pointers)
         Launch.give("can't execute \(program): \(String(cString: strerror(errno)))")
     }
@@ -86,32 +83,18 @@ struct Launch {
         guard rename(folder, "\(paths.imageChangesFolder)/\(left)") == 0 else { return }
         let places = ["MESH_RUNTIME_DIR=\(paths.runtime)", "MESH_STATE_DIR=\(paths.state)"]
         // Nobody's child, since nobody waits for it.
-        if let child = run(mesh: [MeshPaths.leftChangesVerb], with: places, isDetached: true) {
-            waitpid(child, nil, 0)
-        }
+        ChildProcess.forkDetached { become(mesh: [MeshPaths.leftChangesVerb], with: places) }
     }
 
     /// Starts one of `mesh`'s commands, whose complaints go to the runner's log.
-    func run(mesh words: [String], with variables: [String], isDetached: Bool = false) -> pid_t? {
-        let mesh = program[..<(program.lastIndex(of: "/") ?? program.startIndex)] + "/mesh"
-        return spawn([String(mesh)] + words, Launch.merged([environment, variables]), isDetached: isDetached)
+    func run(mesh words: [String], with variables: [String], parentDeathSignal: Int32? = nil) -> pid_t? {
+        ChildProcess.fork(parentDeathSignal: parentDeathSignal) { become(mesh: words, with: variables) }
     }
 
-    private func spawn(_ words: [String], _ environment: [String], isDetached: Bool) -> pid_t? {
-        let (arguments, variables) = (CStrings(words), CStrings(environment))
-        defer {
-            arguments.free()
-            variables.free()
-        }
-        let child = mesh_fork()
-        guard child == 0 else { return child > 0 ? child : nil }
-        guard !isDetached || mesh_fork() == 0 else { _exit(0) }
-        _ = mesh_close_range(3, .max)
-        var none = sigset_t()
-        sigemptyset(&none)
-        mesh_reset_signals(&none, &none)
-        execve(words[0], arguments.pointers, variables.pointers)
-        _exit(127)
+    private func become(mesh words: [String], with variables: [String]) -> Never {
+        let mesh = program[..<(program.lastIndex(of: "/") ?? program.startIndex)] + "/mesh"
+        ChildProcess.execute(
+            [String(mesh)] + words, environment: CStrings(Launch.merged([environment, variables])).pointers)
     }
 
     /// Ends a launch that hasn't become mesh-launch, with its reason in the output.

@@ -10,6 +10,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 struct LaunchRecord: Equatable {
     let process: pid_t
@@ -18,9 +19,9 @@ struct LaunchRecord: Equatable {
 
     /// Nil where there is no such process.
     init?(of process: pid_t) {
-        guard let stat = OwnFile.read("/proc/\(process)/stat", atMost: 4096),
+        guard let stat = FileBytes.read("/proc/\(process)/stat", limit: 4096),
             let end = stat.lastIndex(of: UInt8(ascii: ")")),
-            let boot = OwnFile.read("/proc/sys/kernel/random/boot_id", atMost: 64)
+            let boot = FileBytes.read("/proc/sys/kernel/random/boot_id", limit: 64)
         else { return nil }
         // After the name, which may hold anything: the state is field 3, the start field 22.
         let fields = stat[(end + 1)...].split(separator: UInt8(ascii: " "))
@@ -47,7 +48,7 @@ struct LaunchRecord: Equatable {
 
     /// The launch that the file names, where it still runs.
     static func running(by path: String) -> LaunchRecord? {
-        guard let content = OwnFile.read(path, atMost: 256) else { return nil }
+        guard let content = FileBytes.read(path, limit: 256, followsLink: false) else { return nil }
         let number = content.prefix { $0 != UInt8(ascii: " ") }
         guard let process = pid_t(String(decoding: number, as: UTF8.self)),
             let record = LaunchRecord(of: process), record.content == content

@@ -2,6 +2,7 @@
 
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 enum Output {
     private static let bytesMaximum = 16 << 20
@@ -20,7 +21,7 @@ enum Output {
     static func lastWords(of name: WorkloadName, _ files: ManagedFiles) -> String {
         // Each of several instances writes to the first log that was free. That of an ended one closes with mesh's line.
         let folder = files.paths.outputFolder(name)
-        let logs = OwnFile.list(folder).filter { Int($0) != nil }.map {
+        let logs = FileBytes.names(in: folder).filter { Int($0) != nil }.map {
             "\(folder)/\($0)/\(MeshPaths.outputName)"
         }
         let closed = logs.filter { lines($0).last.flatMap { OutputLine($0) }?.stream == .mesh }

@@ -40,9 +40,7 @@ struct Preparing {
     /// In a process that is nobody's child, since the caller becomes the launch that it waits for.
     private func runLater(_ account: (user: uid_t, group: gid_t)?) {
         let launcher = getpid()
-        let child = mesh_fork()
-        if child == 0 {
-            guard mesh_fork() == 0 else { _exit(0) }
+        ChildProcess.forkDetached {
             while kill(launcher, 0) == 0, !Preparing.hasBegun(below: launcher) { usleep(20_000) }
             for step in preparation.laterSteps {
                 do throws(RunnerFailure) { try run(step, account) } catch {
@@ -51,9 +49,8 @@ struct Preparing {
                     break
                 }
             }
-            _exit(0)
+            return 0
         }
-        waitpid(child, nil, 0)
     }
 
     /// The steps of a launch that its own processes start.
@@ -61,9 +58,9 @@ struct Preparing {
 
     /// Whether a launch's program runs: a child of its init, which is a copy of the launcher, that has executed something.
     static func hasBegun(below process: pid_t, isLauncher: Bool = true) -> Bool {
-        let children = OwnFile.read("/proc/\(process)/task/\(process)/children", atMost: 4096) ?? []
+        let children = FileBytes.read("/proc/\(process)/task/\(process)/children", limit: 4096) ?? []
         return String(decoding: children, as: UTF8.self).split(separator: " ").contains { child in
-            guard let child = pid_t(child), let line = OwnFile.read("/proc/\(child)/comm", atMost: 64) else {
+            guard let child = pid_t(child), let line = FileBytes.read("/proc/\(child)/comm", limit: 64) else {
                 return false
             }
             let name = String(decoding: line.dropLast(), as: UTF8.self)
@@ -100,22 +97,18 @@ struct Preparing {
     private func run(
         _ step: Preparation.Step, _ account: (user: uid_t, group: gid_t)?
     ) throws(RunnerFailure) {
-        let child = mesh_fork()
-        guard child >= 0 else { throw RunnerFailure("can't start \(step.words[0])", code: errno) }
-        if child == 0 {
+        let child: pid_t? = ChildProcess.fork {
             if let account, !step.isPrivileged {
                 guard initgroups(preparation.user, account.group) == 0, setgid(account.group) == 0,
                     setuid(account.user) == 0
-                else { _exit(126) }
+                else { return 126 }
             }
-            var none = sigset_t()
-            sigemptyset(&none)
-            mesh_reset_signals(&none, &none)
+            ChildProcess.resetSignals()
             _ = mesh_execute(step.words[0], CStrings(step.words).pointers, variables.pointers)
-            _exit(127)
+            return 127
         }
-        var status: Int32 = 0
-        while waitpid(child, &status, 0) < 0, errno == EINTR {}
+        guard let child else { throw RunnerFailure("can't start \(step.words[0])", code: errno) }
+        let status: Int32 = ChildProcess.wait(for: child)
         guard status != 0, !step.mayFail else { return }
         let end = ProcessEnd(waitStatus: status, said: "")
         throw RunnerFailure(

@@ -63,7 +63,7 @@ extension Runner {
     /// Whether the images are here now, `noteMissingImages` sees.
     func fetchEnded(_ name: WorkloadName) {
         guard var fetch = fetches[name], let process = fetch.process else { return }
-        waitpid(process, nil, 0)
+        ChildProcess.wait(for: process)
         (fetch.process, fetch.failures) = (nil, fetch.failures + 1)
         fetch.due = MonotonicTime.current() + WorkloadSpec.Restart.pause(after: UInt64(fetch.failures) + 3)
         fetches[name] = fetch
@@ -79,7 +79,7 @@ extension WorkloadSpec {
     func storedImage(_ name: ImageName, _ paths: MeshPaths) -> StoredImage? {
         let digest = images[name]
         return ([paths.imageFile(name)] + (digest.map { [paths.imageFile(name, pinned: $0)] } ?? [])).lazy
-            .compactMap { OwnFile.read($0, atMost: Limits.runnerFrameBytesMaximum) }
+            .compactMap { FileBytes.read($0, limit: Limits.runnerFrameBytesMaximum, followsLink: false) }
             .compactMap { try? StoredImage(canonical: $0) }.first { digest == nil || $0.digest == digest }
     }
 

@@ -5,16 +5,19 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Runner {
     /// The slots that have changes on the disk, and no instance.
     func findStrandedChanges() -> Set<Slot> {
         let top = files.paths.imageChangesFolder + "/kept"
         var found: Set<Slot> = []
-        for namespace in OwnFile.list(top) {
-            for label in OwnFile.list("\(top)/\(namespace)") {
+        for namespace in FileBytes.names(in: top) {
+            for label in FileBytes.names(in: "\(top)/\(namespace)") {
                 guard let name = try? WorkloadName(namespace: namespace, name: label) else { continue }
-                let numbers = OwnFile.list(files.paths.keptChangesFolder(name)).compactMap { UInt32($0) }
+                let numbers = FileBytes.names(in: files.paths.keptChangesFolder(name)).compactMap {
+                    UInt32($0)
+                }
                 found.formUnion(numbers.map { Slot(name, $0) })
             }
         }

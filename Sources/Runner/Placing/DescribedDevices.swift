@@ -12,7 +12,7 @@ final class DescribedDevices {
     /// Why a device can't be had here; nil where it can.
     func obstacle(to name: String, _ paths: MeshPaths) -> String? {
         let now = paths.deviceFolders.flatMap { folder in
-            OwnFile.list(folder).sorted().map { file -> String in
+            FileBytes.names(in: folder).sorted().map { file -> String in
                 var status = stat()
                 stat("\(folder)/\(file)", &status)
                 return
@@ -28,17 +28,9 @@ final class DescribedDevices {
     }
 
     private static func ask(_ name: String) -> DeviceEdits? {
-        var ends: [Int32] = [-1, -1]
-        guard let own = try? RunnerProgram.ownPath(), let slash = own.lastIndex(of: "/"), pipe(&ends) == 0
-        else {
-            return nil
-        }
-        defer { close(ends[0]) }
+        guard let own = try? RunnerProgram.ownPath(), let slash = own.lastIndex(of: "/") else { return nil }
         let words: [String] = [own[...slash] + "mesh", DeviceEdits.verb, name]
-        let child = ProgramStart(words, descriptors: [.null(0), .copy(ends[1], to: 1), .close(ends[0])]).run()
-        close(ends[1])
-        guard let child else { return nil }
-        defer { _ = ProgramStart.wait(for: child) }
-        return FileBytes.read(ends[0], upTo: .max).flatMap(DeviceEdits.init(canonical:))
+        return ChildProcess(words, descriptors: [.null(0)]).output(upTo: .max)
+            .flatMap { DeviceEdits(canonical: $0.bytes) }
     }
 }

@@ -6,6 +6,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct Leases {
     /// Stands where a heartbeat has the host's name.
@@ -38,7 +39,7 @@ struct Leases {
         for (name, work) in works {
             guard let origin = work.place.data.lease else { continue }
             if all[name]?.record.origin != origin {
-                let bytes = OwnFile.read(file(name), atMost: 1 << 16) ?? []
+                let bytes = FileBytes.read(file(name), limit: 1 << 16, followsLink: false) ?? []
                 let stored = (try? LeaseRecord(try CBOR(canonical: bytes))).flatMap {
                     $0.origin == origin ? $0 : nil
                 }
@@ -64,8 +65,8 @@ struct Leases {
             guard now >= savesAt else { return }
             let former = savesAt
             savesAt = now + Limits.leaseRenewalSpan / 2
-            try OwnFile.makeFolder(paths.leasesFolder)
-            try OwnFile.replace(file(name), lease.record.item.encoded())
+            try makeOwnDirectory(paths.leasesFolder)
+            try checked(FileBytes.replace(file(name), with: lease.record.item.encoded()))
             savesAt = former
         }
         all[name] = lease

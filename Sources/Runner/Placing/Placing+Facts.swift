@@ -4,6 +4,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Placing {
     func domainFacts(_ keeper: InstanceSupervisor, _ uses: VolumeUses, at now: MonotonicTime)
@@ -93,7 +94,8 @@ extension Placing {
             return [IdentityPattern(namespace: .any, name: .any).description]
         }
         let bytes = [paths.policyKeyFolder, paths.policyFolder].lazy.compactMap {
-            OwnFile.read($0 + "/placement.cert", atMost: Limits.certificateBytesMaximum + 1)
+            FileBytes.read(
+                $0 + "/placement.cert", limit: Limits.certificateBytesMaximum + 1, followsLink: false)
         }.first
         guard let bytes, let certificate = try? Certificate(canonical: bytes), certificate.kind == .placement
         else { return [] }

@@ -5,6 +5,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Placing {
     /// The homes of a spec's untied volumes, as other orders name them.
@@ -41,8 +42,8 @@ extension Placing {
             where !homes.contains(host) && facts.details.record(of: volume) == nil {
                 frozenReaders[entry.slot] = volume
                 guard facts.volumes.remove(volume) != nil else { continue }
-                try? OwnFile.makeFolder(paths.volumeRecordsFolder)
-                try? OwnFile.replace(paths.frozenMark(of: volume), [])
+                try? makeOwnDirectory(paths.volumeRecordsFolder)
+                try? FileBytes.replace(paths.frozenMark(of: volume), with: [])
             }
         }
     }

@@ -7,7 +7,9 @@ import SystemIO
 extension HostRestoration {
     /// Nil also where the file is of an issuer that this host had before it joined anew.
     init?(in file: String, _ paths: MeshPaths) {
-        guard let bytes = OwnFile.read(file, atMost: HostRestoration.bytesMaximum) else { return nil }
+        guard let bytes = FileBytes.read(file, limit: HostRestoration.bytesMaximum, followsLink: false) else {
+            return nil
+        }
         self.init(bytes, paths)
     }
 
@@ -37,8 +39,9 @@ extension Runner {
     /// Volumes and orders stay on the disk.
     func standDown(for replacement: HostRestoration) {
         log(HostRestoration.refusal.what)
-        do throws(RunnerFailure) { try OwnFile.replace(files.paths.replacedFile, replacement.encoded) } catch
-        {
+        do throws(RunnerFailure) {
+            try checked(FileBytes.replace(files.paths.replacedFile, with: replacement.encoded))
+        } catch {
             log("\(error)")
         }
         leaveDomain()

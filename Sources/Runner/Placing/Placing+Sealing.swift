@@ -101,11 +101,12 @@ extension Placing {
             files.append((folder + "/placement.cert", folder + "/placement.key"))
         }
         for file in files {
-            let bytes = OwnFile.read(file.certificate, atMost: Limits.certificateBytesMaximum + 1)
+            let bytes = FileBytes.read(
+                file.certificate, limit: Limits.certificateBytesMaximum + 1, followsLink: false)
             guard bytes != seals.keys[file.certificate]?.certificate.encoded else { continue }
             seals.keys[file.certificate] = nil
             guard let certificate = bytes.flatMap({ try? Certificate(canonical: $0) }),
-                let seed = OwnFile.read(file.key, atMost: 32), seed.count == 32
+                let seed = FileBytes.read(file.key, limit: 32, followsLink: false), seed.count == 32
             else { continue }
             seals.keys[file.certificate] = ReaderKey(SigningKeyPair(seed: seed), certificate)
             guard certificate.kind == .issuer, certificate.contents.names != names else { continue }
@@ -121,7 +122,8 @@ extension Placing {
         }
         var earlier = EarlierHosts()
         if !others.isEmpty {
-            let file = OwnFile.read(paths.withDomain.knownHostsFile, atMost: Limits.hostsFileBytesMaximum)
+            let file = FileBytes.read(
+                paths.withDomain.knownHostsFile, limit: Limits.hostsFileBytesMaximum, followsLink: false)
             let known = file.flatMap { try? KnownHosts(canonical: $0) }
             earlier = EarlierHosts(others, known: known?.hosts ?? [:], own: host)
         }

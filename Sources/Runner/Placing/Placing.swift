@@ -108,8 +108,11 @@ final class Placing {
     }
 
     static func issuerCertificate(_ paths: MeshPaths) -> Certificate? {
-        OwnFile.read(paths.withDomain.issuerCertificateFile, atMost: Limits.certificateBytesMaximum + 1)
-            .flatMap { try? Certificate(canonical: $0) }
+        FileBytes.read(
+            paths.withDomain.issuerCertificateFile, limit: Limits.certificateBytesMaximum + 1,
+            followsLink: false
+        )
+        .flatMap { try? Certificate(canonical: $0) }
     }
 
     /// Whether it knows enough to decide.

@@ -4,6 +4,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Runner {
     func putFiles(of spec: WorkloadSpec) throws(RunnerFailure) {
@@ -23,9 +24,11 @@ extension Runner {
     /// A volume that came along, as it is where the file was applied.
     private func put(_ file: CarriedFile, of workload: WorkloadName) throws(RunnerFailure) {
         let path = files.paths.volumeFolder(file.name, of: workload.namespace)
-        guard OwnFile.read(path, atMost: file.content.count) != file.content else { return }
+        guard FileBytes.read(path, limit: file.content.count, followsLink: false) != file.content else {
+            return
+        }
         var folder = files.paths.volumeFolder("", of: workload.namespace)
-        try OwnFile.makeFolder(folder)
+        try makeOwnDirectory(folder)
         // Any user of an image may enter a volume's folders.
         for part in file.name.split(separator: "/").dropLast() {
             folder += part + "/"
@@ -35,7 +38,7 @@ extension Runner {
                 throw RunnerFailure("\(folder) is no directory", fix: "remove it: mesh volume remove")
             }
         }
-        try OwnFile.replace(path, file.content)
+        try checked(FileBytes.replace(path, with: file.content))
         chmod(path, mode_t(file.mode & 0o777))
         if geteuid() == 0 { chown(path, file.user, file.group) }
     }

@@ -59,7 +59,7 @@ extension Runner {
         guard isNew || gateway.looksAt.map({ $0 <= now }) == true else { return }
         let tried =
             entry?.phase.process.flatMap { instances.path(GatewayPort.fileName, of: $0) }
-            .flatMap { OwnFile.read($0, atMost: Limits.configurationBytesMaximum) }
+            .flatMap { FileBytes.read($0, limit: Limits.configurationBytesMaximum, followsLink: false) }
             .flatMap { try? CBOR(canonical: $0) }.map(GatewayPort.list) ?? []
         let ports = (entry?.spec.typed?.publish ?? []).map { line in
             GatewayPort(line, result: tried.first { $0.line.hasSocket(of: line) }?.result)

@@ -4,6 +4,7 @@ import Glibc
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 extension Runner {
     /// Renews the leases, hands their deadlines to the launches, and kills those whose lease is lost.
@@ -36,7 +37,7 @@ extension Runner {
             return []
         }
         let deadline = leases.deadline(of: slot.workload) ?? MonotonicTime(nanoseconds: 0)
-        try OwnFile.replace(path, LeaseFile.content(deadline), isSynced: false)
+        try checked(FileBytes.replace(path, with: LeaseFile.content(deadline), isDurable: false))
         leaseDeadlines[slot] = deadline
         return ["\(LeaseFile.variableName)=\(path)"]
     }
@@ -86,7 +87,8 @@ extension Runner {
     /// Nil for a launch that watches none. It may be that of an earlier runner.
     private func leaseDeadline(of slot: Slot) -> MonotonicTime? {
         leaseDeadlines[slot]
-            ?? OwnFile.read(files.paths.leaseFile(of: slot), atMost: LeaseFile.bytes).flatMap(
+            ?? FileBytes.read(files.paths.leaseFile(of: slot), limit: LeaseFile.bytes, followsLink: false)
+            .flatMap(
                 LeaseFile.deadline)
     }
 

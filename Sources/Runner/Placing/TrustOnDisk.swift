@@ -30,13 +30,16 @@ struct TrustOnDisk {
         }
         if found == stamp, let trust { return trust }
         guard
-            let file = OwnFile.read(paths.trustBundleFile, atMost: Limits.trustBundleBytesMaximum + 1),
+            let file = FileBytes.read(
+                paths.trustBundleFile, limit: Limits.trustBundleBytesMaximum + 1, followsLink: false),
             let bundle = try? TrustBundle(canonical: file)
         else {
             throw RunnerFailure("\(paths.trustBundleFile) can't be read", fix: "restore it from a backup")
         }
         let policies = paths.policyFiles.compactMap { path in
-            OwnFile.read(path, atMost: Limits.policyBytesMaximum).flatMap { try? SignedPolicy(canonical: $0) }
+            FileBytes.read(path, limit: Limits.policyBytesMaximum, followsLink: false).flatMap {
+                try? SignedPolicy(canonical: $0)
+            }
         }
         let next = OrderTrust(bundle: bundle, revoked: policies.revokedKeyIDs)
         (stamp, trust) = (found, next)

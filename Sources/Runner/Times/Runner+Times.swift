@@ -49,10 +49,10 @@ extension Runner {
 extension ManagedFiles {
     /// Keeps up to when the workload's schedule was followed.
     func note(_ time: WallTime, of name: WorkloadName) {
-        OwnFile.note(time, in: folder(name) + "/time")
+        TimeFile.note(time, in: folder(name) + "/time")
     }
 
-    func time(of name: WorkloadName) -> WallTime? { OwnFile.time(in: folder(name) + "/time") }
+    func time(of name: WorkloadName) -> WallTime? { TimeFile.time(in: folder(name) + "/time") }
 }
 
 extension WorkloadSpec {
@@ -66,13 +66,14 @@ extension WorkloadSpec {
     }
 }
 
-extension OwnFile {
+/// A file that holds one time, in milliseconds.
+enum TimeFile {
     static func note(_ time: WallTime, in path: String) {
-        try? replace(path, Array("\(time.milliseconds)".utf8))
+        try? FileBytes.replace(path, with: Array("\(time.milliseconds)".utf8))
     }
 
     static func time(in path: String) -> WallTime? {
-        read(path, atMost: 32)
+        FileBytes.read(path, limit: 32, followsLink: false)
             .flatMap { Int64(String(decoding: $0, as: UTF8.self)) }.map { WallTime(milliseconds: $0) }
     }
 }

@@ -24,7 +24,7 @@ extension Placing {
         let schedule = order?.spec.map { $0.zoned($0.place.update) } ?? Schedule()
         let last =
             schedule.isSet
-            ? order.map { max($0.issuedAt, OwnFile.time(in: updateTimeFile) ?? $0.issuedAt) } : nil
+            ? order.map { max($0.issuedAt, TimeFile.time(in: updateTimeFile) ?? $0.issuedAt) } : nil
         updates.timetable.take(schedule, of: name, last: last, at: WallTime.current(), TimeZones.offset)
     }
 }
@@ -33,7 +33,7 @@ extension Runner {
     func startUpdates(_ placing: Placing, at now: MonotonicTime) {
         guard placing.isHeard(at: now) else { return }
         let names = placing.updates.timetable.due(at: WallTime.current(), TimeZones.offset)
-        if !names.isEmpty { OwnFile.note(WallTime.current(), in: placing.updateTimeFile) }
+        if !names.isEmpty { TimeFile.note(WallTime.current(), in: placing.updateTimeFile) }
         for name in names {
             let origin = placing.order(of: name)?.origin?.host
             if placing.scope == .host || placing.placer.updater(of: name, preferring: origin) == placing.host
@@ -57,10 +57,11 @@ extension Runner {
 
     func updateEnded(_ placing: Placing) {
         guard let (process, names) = placing.updates.running else { return }
-        waitpid(process, nil, 0)
+        ChildProcess.wait(for: process)
         placing.updates.running = nil
         for name in names {
-            let failure = OwnFile.read(files.paths.updateFailureFile(name), atMost: 4_096)
+            let failure = FileBytes.read(
+                files.paths.updateFailureFile(name), limit: 4_096, followsLink: false)
             note(
                 failure.map { String(String(decoding: $0, as: UTF8.self).prefix(300)) }, updating: name,
                 placing)

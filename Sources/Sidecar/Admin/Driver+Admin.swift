@@ -105,7 +105,8 @@ extension Driver {
             exportSpans()
             RecordSweeper.note(new.rights, in: paths)
             do {
-                try InstanceFile.write(new.encoded(), to: instanceFolder + "/" + MeshPaths.configurationName)
+                try FileBytes.replace(
+                    instanceFolder + "/" + MeshPaths.configurationName, with: new.encoded(), isDurable: false)
             } catch {
                 logger.error("the reloaded configuration isn't saved for a replaced sidecar: \(error)")
             }

@@ -152,7 +152,9 @@ extension Driver {
     }
 
     private static func residentBytes(of process: String) -> UInt64? {
-        let pages = InstanceFile.read("/proc/\(process)/statm").map { String(decoding: $0, as: UTF8.self) }
+        let pages = FileBytes.read("/proc/\(process)/statm", limit: Limits.smallFileBytesMaximum).map {
+            String(decoding: $0, as: UTF8.self)
+        }
         let resident = pages?.split(separator: " ").dropFirst().first.flatMap { UInt64($0) }
         return resident.map { $0 * UInt64(sysconf(Int32(_SC_PAGESIZE))) }
     }

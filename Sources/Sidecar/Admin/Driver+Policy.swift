@@ -13,7 +13,9 @@ extension Driver {
 
     /// What a sidecar that this one replaces has left.
     func readPolicy() {
-        guard launch.incarnation > 1, let bytes = InstanceFile.read(policyPath) else { return }
+        guard launch.incarnation > 1,
+            let bytes = FileBytes.read(policyPath, limit: Limits.smallFileBytesMaximum)
+        else { return }
         feed(.policy(bytes))
     }
 
@@ -30,7 +32,7 @@ extension Driver {
             unlink(policyPath)
             return
         }
-        do { try InstanceFile.write(bytes, to: policyPath) } catch {
+        do { try FileBytes.replace(policyPath, with: bytes, isDurable: false) } catch {
             logger.error("the policy isn't saved for a replaced sidecar: \(error)")
         }
     }

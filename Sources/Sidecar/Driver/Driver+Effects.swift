@@ -5,6 +5,7 @@ import Logging
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 extension Driver {
@@ -69,7 +70,8 @@ extension Driver {
     /// Written whole or not at all, before whatever follows.
     private func persist(_ addresses: [UInt8]) {
         do {
-            try InstanceFile.write(addresses, to: instanceFolder + "/" + MeshPaths.addressesName)
+            try FileBytes.replace(
+                instanceFolder + "/" + MeshPaths.addressesName, with: addresses, isDurable: false)
         } catch {
             // A replacement of this sidecar couldn't know the addresses that its workload holds.
             logger.error("addresses not saved, a replaced sidecar will give others: \(error)")

@@ -219,7 +219,7 @@ extension Driver {
         }
         admin?.close()
         stack?.stop()
-        if isOrphan { InstanceFile.removeFolder(instanceFolder) }
+        if isOrphan { _ = try? removeTree(instanceFolder) }
         exit(0)
     }
 

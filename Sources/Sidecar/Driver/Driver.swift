@@ -212,12 +212,14 @@ final class Driver {
         core = SidecarCore(
             configuration: configuration, instance: launch.instance, incarnation: launch.incarnation,
             addresses: launch.incarnation > 1
-                ? InstanceFile.read(folder + "/" + MeshPaths.addressesName) : nil,
+                ? FileBytes.read(folder + "/" + MeshPaths.addressesName, limit: Limits.smallFileBytesMaximum)
+                : nil,
             gate: DecisionGate(clock: { MonotonicTime.current() }), now: startedAt)
-        core.ranges = LaunchRanges(file: InstanceFile.read(folder + "/" + LaunchRanges.fileName))
+        core.ranges = LaunchRanges(
+            file: FileBytes.read(folder + "/" + LaunchRanges.fileName, limit: Limits.smallFileBytesMaximum))
         core.searchDomains = SearchDomains.read(
-            InstanceFile.read(folder + "/resolv.conf") ?? [],
-            host: InstanceFile.read("/proc/sys/kernel/hostname") ?? [])
+            FileBytes.read(folder + "/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? [],
+            host: FileBytes.read("/proc/sys/kernel/hostname", limit: Limits.smallFileBytesMaximum) ?? [])
         let owner = NIOLoopBoundBox<Driver?>.makeEmptyBox(eventLoop: loop)
         recordsOwner = owner
         records = RecordWriter(

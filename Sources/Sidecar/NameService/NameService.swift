@@ -77,7 +77,9 @@ final class NameService {
         let addresses =
             isImage
             ? [NameService.dockerAddress]
-            : WorkloadResolver.servers(in: InstanceFile.read("/etc/resolv.conf") ?? []).filter(\.isLoopback)
+            : WorkloadResolver.servers(
+                in: FileBytes.read("/etc/resolv.conf", limit: Limits.smallFileBytesMaximum) ?? []
+            ).filter(\.isLoopback)
         for address in addresses {
             let endpoint = Endpoint(address, NameService.port)
             var kind = SocketKind(place: .workload, use: .datagrams, isIPv6: address.isV6)

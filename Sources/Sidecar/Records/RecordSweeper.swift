@@ -10,6 +10,7 @@
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct RecordSweeper {
     private let paths: MeshPaths
@@ -70,9 +71,9 @@ struct RecordSweeper {
 
     static func note(_ rights: WorkloadConfiguration, in paths: MeshPaths) {
         let (path, bytes) = (paths.rightsFile("\(rights.workload)"), rights.encoded())
-        guard InstanceFile.read(path) != bytes else { return }
+        guard FileBytes.read(path, limit: Limits.smallFileBytesMaximum) != bytes else { return }
         try? RecordFile.makeFolder(of: path)
-        try? InstanceFile.write(bytes, to: path)
+        try? FileBytes.replace(path, with: bytes, isDurable: false)
     }
 
     // MARK: Bounds
@@ -85,11 +86,13 @@ struct RecordSweeper {
             return
         }
         try? RecordFile.makeFolder(of: path)
-        try? InstanceFile.write(Array(bound.description.utf8), to: path)
+        try? FileBytes.replace(path, with: Array(bound.description.utf8), isDurable: false)
     }
 
     private func bound(of place: String) -> RecordBound? {
-        guard let bytes = InstanceFile.read("\(root)/\(place)/kept") else { return nil }
+        guard let bytes = FileBytes.read("\(root)/\(place)/kept", limit: Limits.smallFileBytesMaximum) else {
+            return nil
+        }
         return try? ConfigurationGrammar.recordBound(String(decoding: bytes, as: UTF8.self))
     }
 
@@ -139,15 +142,6 @@ struct RecordSweeper {
     }
 
     private static func list(_ path: String) -> [String] {
-        guard let folder = opendir(path) else { return [] }
-        defer { closedir(folder) }
-        var names: [String] = []
-        while let entry = readdir(folder) {
-            let name = withUnsafePointer(to: &entry.pointee.d_name) { pointer in
-                pointer.withMemoryRebound(to: CChar.self, capacity: 256) { String(cString: $0) }
-            }
-            if name != ".", name != "..", name != ".swept" { names.append(name) }
-        }
-        return names
+        FileBytes.names(in: path).filter { $0 != ".swept" }
     }
 }

@@ -1,6 +1,7 @@
 import Foundation
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Testing
 
 @testable import Runner
@@ -45,7 +46,7 @@ import Testing
         #expect(second.placement == placement && second.isWanted)
         files.at(4).remove(spec.workload)
         #expect(complaints.count == 1 && complaints[0].contains("default/broken"))
-        #expect(OwnFile.read(files.configuration(spec.workload), atMost: 10) == [1])
+        #expect(FileBytes.read(files.configuration(spec.workload), limit: 10, followsLink: false) == [1])
         files.remove(spec.workload)
         #expect(files.load { _ in }.isEmpty)
     }
@@ -72,11 +73,11 @@ import Testing
     func volumeUses() throws {
         defer { finish() }
         let name = "shop/data"
-        try OwnFile.makeFolder(files.paths.state)
+        try makeOwnDirectory(files.paths.state)
         var uses = VolumeUses(paths: files.paths)
         uses.note([name], at: WallTime(seconds: 7))
         #expect(VolumeUses(paths: files.paths).times(of: [name, "shop/other"], inUse: []) == [name: 7])
-        try OwnFile.makeFolder(files.paths.volumeFolder("data", of: "shop"))
+        try makeOwnDirectory(files.paths.volumeFolder("data", of: "shop"))
         #expect(uses.times(of: [name], inUse: [name]) == [name: 7])
         #expect(try #require(uses.times(of: [name], inUse: [])[name]) > 7)
     }
@@ -91,14 +92,14 @@ import Testing
         #expect(files.end(of: name) == .exited(code: 3, said: ""))
         files.note(nil, of: name)
         #expect(files.end(of: name) == nil)
-        try OwnFile.replace(files.folder(name) + "/end", Array("0 of-another-boot".utf8))
+        try checked(FileBytes.replace(files.folder(name) + "/end", with: Array("0 of-another-boot".utf8)))
         #expect(files.end(of: name) == nil)
     }
 
     @Test("a launch is known by its record as long as it runs, and no other process by it")
     func records() throws {
         defer { finish() }
-        try OwnFile.makeFolder(files.paths.state)
+        try makeOwnDirectory(files.paths.state)
         let path = files.paths.state + "/launch"
         let record = try #require(LaunchRecord(of: getpid()))
         #expect(record.write(to: path))

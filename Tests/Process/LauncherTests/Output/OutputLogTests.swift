@@ -2,6 +2,7 @@ import Foundation
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Testing
 
 @testable import Launcher
@@ -27,7 +28,7 @@ struct OutputLogTests {
         /// The content of the files, the oldest first.
         func files() throws -> [[UInt8]] {
             let folder = "\(paths.outputFolder(try OutputLogTests.web()))/0"
-            let names = Folders.list(folder).filter { $0.hasPrefix(MeshPaths.outputName) }
+            let names = FileBytes.names(in: folder).filter { $0.hasPrefix(MeshPaths.outputName) }
             return try names.sorted {
                 $0.utf8.count == $1.utf8.count ? $0 > $1 : $0.utf8.count > $1.utf8.count
             }

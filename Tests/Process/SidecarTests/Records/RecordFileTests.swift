@@ -165,7 +165,7 @@ struct RecordFileTests {
     }
 
     private func lines(of path: String) throws -> [String] {
-        let bytes = try #require(InstanceFile.read(path))
+        let bytes = try #require(FileBytes.read(path, limit: Limits.smallFileBytesMaximum))
         return String(decoding: bytes, as: UTF8.self).split(separator: "\n").map(String.init)
     }
 

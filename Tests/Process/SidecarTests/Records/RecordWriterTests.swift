@@ -202,7 +202,7 @@ private final class Bench {
     }
 
     func lines() throws -> [String] {
-        let bytes = try #require(InstanceFile.read(path))
+        let bytes = try #require(FileBytes.read(path, limit: Limits.smallFileBytesMaximum))
         return String(decoding: bytes, as: UTF8.self).split(separator: "\n").map(String.init)
     }
 
