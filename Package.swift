@@ -279,7 +279,7 @@ let package = Package(
         // The executable is built for the tests that run it.
         .testTarget(
             name: "LauncherTests",
-            dependencies: ["Launcher", "Primitives", "SidecarProtocol", "mesh-launch"],
+            dependencies: ["Launcher", "Primitives", "SidecarProtocol", "SystemIO", "mesh-launch"],
             path: "Tests/Process/LauncherTests", exclude: ["Fixtures"], swiftSettings: house),
         .testTarget(
             name: "ApplicationsTests",
