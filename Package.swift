@@ -99,7 +99,9 @@ let package = Package(
             swiftSettings: small + optimizedOnce + lean),
 
         // Files, clocks and processes, for all shells.
-        .target(name: "SystemIO", dependencies: ["Primitives", "CLinuxShims"], swiftSettings: house + lean),
+        .target(
+            name: "SystemIO", dependencies: ["Primitives", "SidecarProtocol", "CLinuxShims"],
+            swiftSettings: house + lean),
 
         // The I/O shells.
         .target(
@@ -191,6 +193,9 @@ let package = Package(
         .testTarget(
             name: "PrimitivesTests", dependencies: ["Primitives", "SeededInput"],
             path: "Tests/Unit/PrimitivesTests", swiftSettings: house),
+        .testTarget(
+            name: "SystemIOTests", dependencies: ["Primitives", "SidecarProtocol", "SystemIO"],
+            path: "Tests/Unit/SystemIOTests", swiftSettings: house),
         .testTarget(
             name: "SidecarProtocolTests",
             dependencies: ["SidecarProtocol", "Primitives", "SeededInput", "CSodium"],

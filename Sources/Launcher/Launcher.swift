@@ -10,9 +10,9 @@
 //   One thread is a rule of the kernel's: a process of several can't enter a user namespace. Its children
 //   run Swift after fork(2), which is sound for the same reason: no other thread can hold a lock.
 
-import CLinuxShims
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 package enum Launcher {
     /// Runs what the command line asks for, and ends the process.
@@ -123,10 +123,7 @@ struct Launched {
         let (initChannel, initsEnd) = try Packet.pair()
         var start: [Int32] = [-1, -1]
         try checked(pipe(&start), "pipe")
-        var yes: Int32 = 1
-        try checked(
-            setsockopt(initChannel, SOL_SOCKET, SO_PASSCRED, &yes, socklen_t(MemoryLayout<Int32>.size)),
-            "SO_PASSCRED")
+        try checked(Socket.set(.general(SO_PASSCRED), on: initChannel) ? 0 : -1, "SO_PASSCRED")
         self.builderChannel = builderChannel
         self.initChannel = initChannel
         self.start = start[1]

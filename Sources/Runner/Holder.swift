@@ -27,8 +27,7 @@ enum Holder {
         guard child != nil else { return 125 }
         var last: Int32 = 0
         while true {
-            var polled = pollfd(fd: signals, events: Int16(POLLIN), revents: 0)
-            poll(&polled, 1, -1)
+            Poll.wait(for: .input(signals))
             var signal = mesh_signal()
             while mesh_read_signal(signals, &signal) == 0 {
                 if signal.number != SIGCHLD { kill(-1, signal.number) }

@@ -111,8 +111,9 @@ package struct ChildProcess {
         defer { if pidfd >= 0 { close(pidfd) } }
         while true {
             if let status = reapIfEnded(process) { return status }
-            var polled = pollfd(fd: pidfd, events: Int16(POLLIN), revents: 0)
-            if poll(&polled, 1, 1_000) == 0, hasStalled() { kill(process, SIGKILL) }
+            if Poll.wait(for: .input(pidfd), milliseconds: 1_000) == .timedOut, hasStalled() {
+                kill(process, SIGKILL)
+            }
         }
     }
 

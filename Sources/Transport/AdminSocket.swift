@@ -72,7 +72,7 @@ package final class AdminSocket {
     package static func open(
         path: String, on loop: any EventLoop, answer respond: @escaping PatientResponder
     ) throws(SystemError) -> EventLoopFuture<AdminSocket> {
-        let descriptor = try RawSocket.listenUnix(at: path, backlog: 64)
+        let descriptor = try Socket.listenUnix(at: path, backlog: 64)
         let state = NIOLoopBound(AdminState(respond: respond), eventLoop: loop)
         return ServerBootstrap(group: loop)
             .childChannelInitializer { child in

@@ -116,7 +116,7 @@ package final class PeerAcceptor: @unchecked Sendable {
                     waiting += 1
                     return true
                 }
-                if hasRoom { admit(socket) } else { RawSocket.abort(socket) }
+                if hasRoom { admit(socket) } else { Socket.abort(socket) }
             }, refuse: refuse)
         loop.listen(to: listeners)
         lock.withLock {
@@ -189,14 +189,14 @@ private struct AcceptorLoop {
             if givers.contains(socket) { receive(from: socket) } else { look(at: socket) }
         }
         for socket in events where listeners.contains(socket) { accept(from: socket) }
-        for late in slots.expire(at: MonotonicTime.current()) { RawSocket.abort(late) }
+        for late in slots.expire(at: MonotonicTime.current()) { Socket.abort(late) }
         return true
     }
 
     private mutating func accept(from listener: Int32) {
         let now = MonotonicTime.current()
         for _ in 0..<Self.batch {
-            guard let (socket, endpoint) = RawSocket.accept(from: listener) else {
+            guard let (socket, endpoint) = Socket.accept(from: listener) else {
                 // Out of descriptors: leave the rest in the backlog, and sleep rather than spin.
                 if errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM {
                     usleep(10_000)
@@ -205,7 +205,7 @@ private struct AcceptorLoop {
             }
             let source = ConnectionSource(endpoint?.address ?? IPAddress(v4: 0))
             guard slots.isInTime(source, at: now) else {
-                RawSocket.abort(socket)
+                Socket.abort(socket)
                 continue
             }
             switch judge(socket) {
@@ -214,7 +214,7 @@ private struct AcceptorLoop {
                 refuse?(socket)
                 Glibc.close(socket)
             case .incomplete:
-                for old in slots.hold(socket, from: source, at: now) { RawSocket.abort(old) }
+                for old in slots.hold(socket, from: source, at: now) { Socket.abort(old) }
                 mesh_epoll_want(epoll, socket, Self.readable | Self.peerClosed | Self.edge, 0)
             }
         }
@@ -260,7 +260,7 @@ private struct AcceptorLoop {
     }
 
     mutating func close() {
-        for socket in slots.leaveAll() { RawSocket.abort(socket) }
+        for socket in slots.leaveAll() { Socket.abort(socket) }
         Glibc.close(epoll)
     }
 }

@@ -101,19 +101,19 @@ enum IssuerConnection {
     ) throws(LaunchFailure) -> [UInt8]? {
         let socket = try connect(paths)
         defer { close(socket) }
-        let body = grant.encoded()
-        let frame = (0..<4).map { UInt8(truncatingIfNeeded: body.count >> (24 - 8 * $0)) } + body
-        return Packet.send(frame, to: socket) ? frameBody(from: socket) : nil
+        let stream = FramedStream(descriptor: socket)
+        do {
+            try stream.write(grant.encoded())
+            return try stream.read(atMost: Limits.nodeFrameBytesMaximum)
+        } catch { return nil }
     }
 
     private static func connect(_ paths: MeshPaths) throws(LaunchFailure) -> Int32 {
         let path = paths.issuerSocket
-        let type = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
-        let socket = try checked(Glibc.socket(AF_UNIX, type, 0), "can't make a socket")
-        var patience = timeval(tv_sec: patienceMilliseconds / 1000, tv_usec: 0)
-        setsockopt(socket, SOL_SOCKET, SO_RCVTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
+        let socket = try checked(Socket.make(AF_UNIX, isBlocking: true) ?? -1, "can't make a socket")
+        Socket.setReceiveTimeout(milliseconds: patienceMilliseconds, on: socket)
         for attempt in 1...patienceMilliseconds / 2 {
-            if SocketPath.connect(socket, to: path) == 0 { return socket }
+            if Socket.connect(socket, to: path) == 0 { return socket }
             guard errno == ENOENT || errno == ECONNREFUSED else { break }
             usleep(2_000)
             try NodeStart.again(attempt, paths)
@@ -122,19 +122,5 @@ enum IssuerConnection {
             "can't reach the issuer at \(path): \(errorText(errno))", fix: "read its node's log")
         close(socket)
         throw failure
-    }
-
-    private static func frameBody(from socket: Int32) -> [UInt8]? {
-        guard let head = bytes(4, from: socket) else { return nil }
-        let count = head.reduce(0) { $0 << 8 | Int($1) }
-        return count <= Limits.nodeFrameBytesMaximum ? bytes(count, from: socket) : nil
-    }
-
-    private static func bytes(_ count: Int, from socket: Int32) -> [UInt8]? {
-        var bytes = [UInt8](repeating: 0, count: count)
-        guard count == 0 || recv(socket, &bytes, count, Int32(MSG_WAITALL)) == count else {
-            return nil
-        }
-        return bytes
     }
 }

@@ -6,7 +6,6 @@
 //   `mesh docker-api`, which accepts from then on. Once that has ended, idle or killed, the launcher watches again. So the
 //   socket lives as long as the program does, whatever becomes of the runner, and costs nothing while nobody asks.
 
-import CLinuxShims
 import Glibc
 import SidecarProtocol
 import SystemIO
@@ -22,7 +21,7 @@ struct DockerSocket {
     init?(_ plan: LaunchPlan) throws(LaunchFailure) {
         guard plan.configuration.hasDockerSocket else { return nil }
         let path = DockerSocket.place(in: plan.instanceFolder)
-        listener = try UnixAddress.listen(at: path, type: SOCK_STREAM)
+        listener = try UnixAddress.listen(at: path, .stream)
         // For every user of the image. The folder keeps the host's users out.
         try checked(chmod(path, 0o666), "can't open \(path) to the image's users")
         var start = ChildProcess(
@@ -60,6 +59,6 @@ struct DockerSocket {
 
     /// A server that fails is tried again for the next client, and not over and over for the same one.
     private func dropClients() {
-        while case let connection = accept(listener, nil, nil), connection >= 0 { close(connection) }
+        while let (connection, _) = Socket.accept(from: listener) { close(connection) }
     }
 }

@@ -14,14 +14,11 @@ struct ScopeRequest {
 
     /// This process's group afterwards is a new one, which it may divide.
     func send(to path: String) throws(LaunchFailure) {
-        let socket = try checked(
-            socket(AF_UNIX, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0), "socket")
-        defer { close(socket) }
-        var patience = timeval(tv_sec: 5, tv_usec: 0)
-        for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
-            setsockopt(socket, SOL_SOCKET, option, &patience, socklen_t(MemoryLayout<timeval>.size))
+        let connection = Socket.connected(to: path, isBlocking: true) {
+            Socket.setTimeouts(milliseconds: 5_000, on: $0)
         }
-        try checked(SocketPath.connect(socket, to: path), "can't reach systemd at \(path)")
+        let socket = try checked(connection ?? -1, "can't reach systemd at \(path)")
+        defer { close(socket) }
         // Who asks, the kernel says; the user's number in hexadecimal digits of its decimal ones is D-Bus' form.
         let user = "\(geteuid())".utf8.map { "3\($0 - UInt8(ascii: "0"))" }.joined()
         StandardStreams.write(Array("\0AUTH EXTERNAL \(user)\r\n".utf8), to: socket)

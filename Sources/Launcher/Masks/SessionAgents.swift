@@ -66,11 +66,8 @@ struct AgentNotices {
                 chmod(folder, 0o700)
             }
             guard !agent.isAdmitted else { continue }
-            let listener = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-            if SocketPath.bind(listener, to: agent.socket) == 0, listen(listener, 1) == 0 {
+            if let listener = Socket.listening(at: agent.socket, backlog: 1, isBlocking: true) {
                 waiting[listener] = agent
-            } else {
-                close(listener)
             }
         }
     }

@@ -4,11 +4,14 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct ProbeRun {
     let probe: ServiceProbe
     /// The workload's address in the mesh, where a program may listen alone.
     let own: UInt32
+
+    private static let lineBytesMaximum = 1_024
 
     /// Ends the process: with exit code 0 where all is well, else with the reason on standard output. Whoever asked
     /// ends one that waits for too long.
@@ -25,22 +28,15 @@ struct ProbeRun {
         guard let connection = connect() else { return "port \(probe.port): \(errorText(errno))" }
         defer { close(connection) }
         guard let path = probe.path else { return nil }
-        let request =
-            "GET \(path) HTTP/1.1\r\nHost: localhost:\(probe.port)\r\nUser-Agent: mesh\r\nAccept: */*\r\n"
-            + "Connection: close\r\n\r\n"
-        let bytes = Array(request.utf8)
-        guard send(connection, bytes, bytes.count, Int32(MSG_NOSIGNAL)) == bytes.count else {
-            return "port \(probe.port): \(errorText(errno))"
+        let fields = [
+            "Host: localhost:\(probe.port)", "User-Agent: mesh", "Accept: */*", "Connection: close",
+        ]
+        let request = HTTPMessageHead.encodeRequest("GET", path, fields: fields)
+        let call = HTTPClient.call(request, on: connection, milliseconds: nil) {
+            $0.count >= ProbeRun.lineBytesMaximum || $0.contains(UInt8(ascii: "\n"))
         }
-        var answer: [UInt8] = []
-        var buffer = [UInt8](repeating: 0, count: 1024)
-        while answer.count < 1024, !answer.contains(UInt8(ascii: "\n")) {
-            let count = recv(connection, &buffer, buffer.count, 0)
-            if count < 0, errno == EINTR { continue }
-            guard count > 0 else { break }
-            answer += buffer[..<count]
-        }
-        return ProbeRun.judge(answer)
+        if let code = call.sendFailure { return "port \(probe.port): \(errorText(code))" }
+        return ProbeRun.judge(Array(call.received.prefix(ProbeRun.lineBytesMaximum)))
     }
 
     /// Those whom a connection to the port reaches, by the kernel's table: a program may take one connection alone, and
@@ -69,52 +65,23 @@ struct ProbeRun {
 
     /// What is wrong with the first line of an answer; nil where the page is there, or somewhere else.
     static func judge(_ answer: [UInt8]) -> String? {
-        let line = String(decoding: answer.prefix { $0 != 10 && $0 != 13 }, as: UTF8.self)
-        let parts = line.split(separator: " ", maxSplits: 2)
-        guard line.hasPrefix("HTTP/"), parts.count > 1, let status = Int(parts[1]) else {
+        let head = HTTPMessageHead(parsing: answer)
+        guard let status = head.status else {
             return answer.isEmpty ? "no answer by http" : "an answer that isn't http"
         }
-        return (200..<400).contains(status) ? nil : line
+        return (200..<400).contains(status) ? nil : head.startLine
     }
 
-    /// The first address at which somebody listens; -1 with errno of the first one that was tried.
+    /// The first address at which somebody listens; nil with errno of the first one that was tried.
     private func connect() -> Int32? {
         var first: Int32?
-        let loopback: UInt32 = 0x7F00_0001
-        for address in [loopback, nil, own] {
-            let connection = address.map(connectV4) ?? connectV6()
-            if connection >= 0 { return connection }
+        for address in [IPAddress(v4: 0x7F00_0001), IPAddress(high: 0, low: 1), IPAddress(v4: own)] {
+            if let connection = Socket.connected(to: Endpoint(address, probe.port), isBlocking: true) {
+                return connection
+            }
             first = first ?? errno
         }
         errno = first ?? ECONNREFUSED
         return nil
-    }
-
-    private func connectV4(_ address: UInt32) -> Int32 {
-        var place = sockaddr_in()
-        place.sin_family = sa_family_t(AF_INET)
-        place.sin_port = probe.port.bigEndian
-        place.sin_addr.s_addr = address.bigEndian
-        return connect(AF_INET, &place, MemoryLayout<sockaddr_in>.size)
-    }
-
-    private func connectV6() -> Int32 {
-        var place = sockaddr_in6()
-        place.sin6_family = sa_family_t(AF_INET6)
-        place.sin6_port = probe.port.bigEndian
-        withUnsafeMutableBytes(of: &place.sin6_addr) { $0[15] = 1 }
-        return connect(AF_INET6, &place, MemoryLayout<sockaddr_in6>.size)
-    }
-
-    private func connect(_ family: Int32, _ address: UnsafeMutableRawPointer, _ size: Int) -> Int32 {
-        let connection = socket(family, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
-        guard connection >= 0 else { return -1 }
-        guard
-            Glibc.connect(connection, address.assumingMemoryBound(to: sockaddr.self), socklen_t(size)) < 0
-        else { return connection }
-        let code = errno
-        close(connection)
-        errno = code
-        return -1
     }
 }

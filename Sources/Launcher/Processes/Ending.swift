@@ -75,8 +75,9 @@ struct Ending {
                 let process = supervisor.sidecar.processID
                 if process > 0 { kill(process, SIGKILL) }
             }
-            var polled = pollfd(fd: supervisor.signalDescriptor, events: Int16(POLLIN), revents: 0)
-            poll(&polled, 1, Int32((deadline &- min(now, deadline)) / 1_000_000 + 1))
+            Poll.wait(
+                for: .input(supervisor.signalDescriptor),
+                milliseconds: Int((deadline &- min(now, deadline)) / 1_000_000 + 1))
             var signal = mesh_signal()
             while mesh_read_signal(supervisor.signalDescriptor, &signal) == 0 {}
         }

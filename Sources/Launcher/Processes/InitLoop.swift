@@ -34,18 +34,16 @@ struct InitLoop {
         guard let signals = try? InheritedSignals.descriptor() else { _exit(ExitCode.ownFailure) }
         while true {
             let listeners = agents.listeners
-            var polled = ([signals, channel] + listeners + ordered.connections).map {
-                pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
-            }
+            var polled = ([signals, channel] + listeners + ordered.connections).map(Poll.Source.input)
             IdlePoll.wait(for: &polled, milliseconds: -1)
             // Signals first: an order may be the echo of one of them.
             takeSignals(signals)
-            if polled[1].revents != 0 { takeOrder(signals) }
-            for entry in polled[2...] where entry.revents != 0 {
-                if listeners.contains(entry.fd) {
-                    agents.tell(entry.fd)
+            if polled[1].isReady { takeOrder(signals) }
+            for entry in polled[2...] where entry.isReady {
+                if listeners.contains(entry.descriptor) {
+                    agents.tell(entry.descriptor)
                 } else {
-                    ordered.take(from: entry.fd)
+                    ordered.take(from: entry.descriptor)
                 }
             }
         }

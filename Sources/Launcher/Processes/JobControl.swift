@@ -1,6 +1,5 @@
 // Stopping with the workload, and giving the terminal back.
 
-import CLinuxShims
 import Glibc
 import SystemIO
 
@@ -16,8 +15,7 @@ enum JobControl {
         let watcher: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
             // Out of the group: what continues or kills the group isn't for the watcher.
             setpgid(0, 0)
-            var polled = pollfd(fd: channel, events: Int16(POLLIN), revents: 0)
-            while poll(&polled, 1, -1) < 0 {}
+            while Poll.wait(for: .input(channel)) != .ready {}
             kill(launcher, SIGCONT)
             return 0
         }

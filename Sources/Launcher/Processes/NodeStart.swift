@@ -57,15 +57,13 @@ enum NodeStart {
 
     /// The process that listens there; 0 where it can't be said. Nil where nobody does.
     static func answering(_ path: String) -> pid_t? {
-        let type = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue)
-        let socket = socket(AF_UNIX, type, 0)
-        guard socket >= 0 else { return nil }
-        defer { close(socket) }
         // EAGAIN: it listens, and its queue is full.
-        guard SocketPath.connect(socket, to: path) == 0 else { return errno == EAGAIN ? 0 : nil }
-        var process: pid_t = 0
-        var user: uid_t = 0
-        return mesh_peer_credentials(socket, &process, &user) == 0 && user == geteuid() ? process : 0
+        guard let socket = Socket.connected(to: path, isBlocking: false) else {
+            return errno == EAGAIN ? 0 : nil
+        }
+        defer { close(socket) }
+        guard let peer = Socket.peer(of: socket), peer.user == geteuid() else { return 0 }
+        return peer.process
     }
 
     /// Of a read-only disk only the node would know, whose log can't be written then.

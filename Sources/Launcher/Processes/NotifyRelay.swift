@@ -15,9 +15,9 @@ struct NotifyRelay {
     /// Listens in the workload's stead.
     init(_ plan: NotifyPlan) throws(LaunchFailure) {
         manager = plan.manager
-        let type = Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue)
-        socket = try checked(Glibc.socket(AF_UNIX, type, 0), "can't make a socket")
-        try checked(SocketPath.bind(socket, to: plan.relay), "can't listen on \(plan.relay)")
+        socket = try checked(
+            Socket.bound(to: plan.relay, .datagrams, isBlocking: false) ?? -1, "can't listen on \(plan.relay)"
+        )
     }
 
     /// Passes on what has arrived. A datagram that can't be passed on is lost, as it would be if the
@@ -33,7 +33,9 @@ struct NotifyRelay {
             if size < 0, errno == EMSGSIZE { continue }
             guard size >= 0 else { return }
             let text = NotifyRelay.filtered(String(decoding: buffer[..<size], as: UTF8.self))
-            if !text.isEmpty { UnixAddress(manager)?.send(Array(text.utf8), from: socket) }
+            if !text.isEmpty, let address = UnixAddress(manager) {
+                Socket.sendDatagram(Array(text.utf8), by: socket, to: address)
+            }
             // Only now: whoever waits for a barrier sees it fall when its descriptor is closed.
             for descriptor in descriptors.prefix(count) { close(descriptor) }
         }
@@ -48,7 +50,7 @@ struct NotifyRelay {
 }
 
 /// The address of a service manager's socket: a path, or an abstract name after `@`.
-struct UnixAddress {
+struct UnixAddress: SocketAddressable {
     private var address = sockaddr_un()
     private let size: socklen_t
 
@@ -65,13 +67,11 @@ struct UnixAddress {
         size = socklen_t(head + bytes.count + (isAbstract ? 0 : 1))
     }
 
-    func send(_ bytes: [UInt8], from socket: Int32) {
-        _ = withPointer { sendto(socket, bytes, bytes.count, Int32(MSG_NOSIGNAL), $0, size) }
-    }
+    var socketFamily: Int32 { AF_UNIX }
 
-    private func withPointer<T>(_ body: (UnsafePointer<sockaddr>) -> T) -> T {
+    func withSocketAddress(_ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32) -> Int32 {
         withUnsafePointer(to: address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1, body)
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { call($0, size) }
         }
     }
 }

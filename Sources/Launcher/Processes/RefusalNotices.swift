@@ -49,9 +49,8 @@ struct RefusalNotices {
     /// Whether lines are shown as they come, and the terminal takes more: the launcher never waits for it.
     private static var isFree: Bool {
         var settings = termios()
-        var output = pollfd(fd: 2, events: Int16(POLLOUT), revents: 0)
         return tcgetattr(2, &settings) == 0 && settings.c_lflag & tcflag_t(ICANON) != 0
-            && poll(&output, 1, 0) == 1 && output.revents & Int16(POLLOUT) != 0
+            && Poll.events(of: .output(2)) & POLLOUT != 0
     }
 }
 

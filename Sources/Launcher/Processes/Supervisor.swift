@@ -96,39 +96,39 @@ final class Supervisor {
     }
 
     func run() -> Outcome {
-        var polled = [pollfd](repeating: pollfd(fd: -1, events: Int16(POLLIN), revents: 0), count: 11)
+        var polled = [Poll.Source](repeating: .input(-1), count: 11)
         while true {
             if let outcome { return outcome }
-            polled[0].fd = signalDescriptor
-            polled[1].fd = builderChannel
-            polled[2].fd = initChannel
-            polled[3].fd = sidecar.control
-            polled[4].fd = notify?.socket ?? -1
-            polled[5].fd = log?.readers[0] ?? -1
-            polled[6].fd = log?.readers[1] ?? -1
+            polled[0].descriptor = signalDescriptor
+            polled[1].descriptor = builderChannel
+            polled[2].descriptor = initChannel
+            polled[3].descriptor = sidecar.control
+            polled[4].descriptor = notify?.socket ?? -1
+            polled[5].descriptor = log?.readers[0] ?? -1
+            polled[6].descriptor = log?.readers[1] ?? -1
             // Whoever asks earlier waits until there is a program.
-            polled[7].fd = isRunning ? folder.orders.listener : -1
-            polled[8].fd = runner?.process ?? -1
-            polled[9].fd = isRunning ? ports.channel : -1
-            polled[10].fd = docker?.watched ?? -1
+            polled[7].descriptor = isRunning ? folder.orders.listener : -1
+            polled[8].descriptor = runner?.process ?? -1
+            polled[9].descriptor = isRunning ? ports.channel : -1
+            polled[10].descriptor = docker?.watched ?? -1
             if let group {
                 polled.replaceSubrange(
-                    11..., with: group.descriptors.map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) })
+                    11..., with: group.descriptors.map(Poll.Source.input))
             }
             IdlePoll.wait(for: &polled, milliseconds: timeout())
             // Messages first: a process that has ended said why before.
-            if polled[1].revents != 0 { takeBuilderReports() }
-            if polled[2].revents != 0 { takeInitReports() }
-            if polled[3].revents != 0 { takeSidecarMessages() }
-            if polled[4].revents != 0 { notify?.relay() }
-            if polled[5].revents != 0 { log?.take(0) }
-            if polled[6].revents != 0 { log?.take(1) }
-            if polled[7].revents != 0 { admitOrders() }
-            if polled[8].revents != 0 { runner?.runnerEnded(at: MonotonicTime.current().nanoseconds) }
-            if polled[9].revents != 0, !ports.takeForwarded(for: sidecar) { endGateway() }
-            if polled[10].revents != 0 { docker?.startServer() }
-            for entry in polled[11...] where entry.revents != 0 { group?.take(entry.fd) }
-            if polled[0].revents != 0 { takeSignals() }
+            if polled[1].isReady { takeBuilderReports() }
+            if polled[2].isReady { takeInitReports() }
+            if polled[3].isReady { takeSidecarMessages() }
+            if polled[4].isReady { notify?.relay() }
+            if polled[5].isReady { log?.take(0) }
+            if polled[6].isReady { log?.take(1) }
+            if polled[7].isReady { admitOrders() }
+            if polled[8].isReady { runner?.runnerEnded(at: MonotonicTime.current().nanoseconds) }
+            if polled[9].isReady, !ports.takeForwarded(for: sidecar) { endGateway() }
+            if polled[10].isReady { docker?.startServer() }
+            for entry in polled[11...] where entry.isReady { group?.take(entry.descriptor) }
+            if polled[0].isReady { takeSignals() }
             actOnTime()
         }
     }

@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 /// One packet that arrived.
 struct Packet {
@@ -22,10 +23,10 @@ struct Packet {
 
     /// A pair of connected sockets, close-on-exec, blocking.
     static func pair() throws(LaunchFailure) -> (Int32, Int32) {
-        var ends: [Int32] = [-1, -1]
-        let type = Int32(SOCK_SEQPACKET.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
-        try checked(socketpair(AF_UNIX, type, 0, &ends), "socketpair")
-        return (ends[0], ends[1])
+        guard let ends = Socket.pair(.packets, isBlocking: true) else {
+            throw LaunchFailure("socketpair: \(errorText(errno))", fix: "")
+        }
+        return ends
     }
 
     /// False where the other end is closed, or its queue full.

@@ -12,11 +12,7 @@ import Transport
 enum IssuerProgram {
     /// Serves the listening socket that the node has left as descriptor 3, until the node ends.
     static func run() -> Int32 {
-        var accepts: Int32 = 0
-        var size = socklen_t(MemoryLayout<Int32>.size)
-        let status = getsockopt(
-            IssuerProcess.listenerDescriptor, SOL_SOCKET, SO_ACCEPTCONN, &accepts, &size)
-        guard status == 0, accepts == 1 else {
+        guard Socket.value(.general(SO_ACCEPTCONN), of: IssuerProcess.listenerDescriptor) == 1 else {
             NodeProgram.complain("the issuer is started by mesh-node, not by hand")
             return NodeProgram.failure
         }

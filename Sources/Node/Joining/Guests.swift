@@ -98,7 +98,7 @@ final class Guests {
 
     /// A connection whose first flight names an invitation, and has its tag.
     func take(_ socket: Int32, _ flight: FirstFlight) {
-        guard let secret = invitations[flight.preamble.domain]?.secret else { return RawSocket.abort(socket) }
+        guard let secret = invitations[flight.preamble.domain]?.secret else { return Socket.abort(socket) }
         let (issuer, logger) = (issuerSocket, logger)
         let bound = NIOLoopBound(self, eventLoop: eventLoop)
         _ = ClientBootstrap(group: eventLoop)

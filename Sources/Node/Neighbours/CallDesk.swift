@@ -110,14 +110,14 @@ final class CallDesk: ServerConnectionDelegate {
                 }
         }
         guard let connection = callee?.connection else { return false }
-        if connection.pass(socket) { close(socket) } else { RawSocket.abort(socket) }
+        if connection.pass(socket) { close(socket) } else { Socket.abort(socket) }
         return true
     }
 
     /// Hands over a connection that was asked for.
     func pass(_ socket: Int32, _ number: CallNumber) {
         let connection = awaiting.removeValue(forKey: number).flatMap { callees[$0.process]?.connection }
-        guard let connection, connection.pass(socket) else { return RawSocket.abort(socket) }
+        guard let connection, connection.pass(socket) else { return Socket.abort(socket) }
         close(socket)
     }
 
@@ -143,6 +143,6 @@ final class CallDesk: ServerConnectionDelegate {
 extension ServerConnection {
     /// - Returns: false where the peer has gone, or doesn't take what it has.
     fileprivate func pass(_ descriptor: Int32) -> Bool {
-        withSocket { RawSocket.give(descriptor, over: $0) } ?? false
+        withSocket { Socket.give(descriptor, over: $0) } ?? false
     }
 }

@@ -65,16 +65,13 @@ final class LANDiscoverySocket {
             let isIPv4 = families[index].group.address.isIPv4
             for device in devices {
                 if families[index].devices.insert(device).inserted { join(device, families[index]) }
+                let family = families[index]
                 let chosen =
                     isIPv4
-                    ? set(families[index].socket, Option.ip, Option.device, LANDiscoverySocket.place(device))
-                    : set(
-                        families[index].socket, Option.ip6, Option.device6, LANDiscoverySocket.bytes(device))
-                guard chosen else { continue }
-                families[index].group.withSocketAddress { address, size in
-                    _ = sendto(
-                        families[index].socket, datagram, datagram.count, Int32(MSG_NOSIGNAL), address, size)
-                }
+                    ? Socket.set(
+                        .ip(Option.device), bytes: LANDiscoverySocket.place(device), on: family.socket)
+                    : Socket.set(.ipv6(Option.device6), to: device, on: family.socket)
+                if chosen { Socket.sendDatagram(datagram, by: family.socket, to: family.group) }
             }
         }
     }
@@ -83,21 +80,20 @@ final class LANDiscoverySocket {
 
     private static func open(_ group: Endpoint) throws(SystemError) -> Int32 {
         let isIPv4 = group.address.isIPv4
-        let flags = Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
-        let socket = socket(isIPv4 ? AF_INET : AF_INET6, flags, 0)
-        guard socket >= 0 else { throw SystemError("socket for \(group)") }
+        guard let socket = Socket.make(group.socketFamily, .datagrams, isBlocking: false) else {
+            throw SystemError("socket for \(group)")
+        }
         // Nodes of several users share the port.
-        let (one, zero) = (bytes(1), bytes(0))
-        _ = set(socket, SOL_SOCKET, SO_REUSEADDR, one)
+        Socket.set(.reuseAddress, on: socket)
         if isIPv4 {
-            _ = set(socket, Option.ip, Option.loop, zero)
+            Socket.set(.ip(Option.loop), to: 0, on: socket)
         } else {
-            _ = set(socket, Option.ip6, Option.only6, one)
-            _ = set(socket, Option.ip6, Option.loop6, zero)
+            Socket.set(.ipv6Only, on: socket)
+            Socket.set(.ipv6(Option.loop6), to: 0, on: socket)
         }
         // An IPv6 group of one link can't be bound to without naming the link.
         let place = isIPv4 ? group : Endpoint(IPAddress(high: 0, low: 0), group.port)
-        let code = RawSocket.bind(socket, to: place)
+        let code = Socket.bind(socket, to: place)
         guard code == 0 else {
             Glibc.close(socket)
             throw SystemError("multicast: bind(\(group))", code: code)
@@ -107,10 +103,10 @@ final class LANDiscoverySocket {
 
     private func join(_ device: Int32, _ family: Family) {
         if family.group.address.isIPv4 {
-            _ = set(family.socket, Option.ip, Option.join, LANDiscoverySocket.place(device))
+            Socket.set(.ip(Option.join), bytes: LANDiscoverySocket.place(device), on: family.socket)
         } else {
             let request = family.group.address.bytes + LANDiscoverySocket.bytes(device)
-            _ = set(family.socket, Option.ip6, Option.join6, request)
+            Socket.set(.ipv6(Option.join6), bytes: request, on: family.socket)
         }
     }
 
@@ -136,20 +132,13 @@ final class LANDiscoverySocket {
 
     /// Of <linux/in.h> and <linux/in6.h>; glibc's module map has some of them.
     private enum Option {
-        static let ip: Int32 = 0
         static let device: Int32 = 32
         static let loop: Int32 = 34
         static let join: Int32 = 35
-        static let ip6: Int32 = 41
         static let device6: Int32 = 17
         static let loop6: Int32 = 19
         static let join6: Int32 = 20
-        static let only6: Int32 = 26
     }
-}
-
-private func set(_ socket: Int32, _ level: Int32, _ option: Int32, _ value: [UInt8]) -> Bool {
-    setsockopt(socket, level, option, value, socklen_t(value.count)) == 0
 }
 
 private final class LANDiscoveryReader: ChannelInboundHandler {

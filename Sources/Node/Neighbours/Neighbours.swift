@@ -287,7 +287,7 @@ final class Neighbours: NeighbourLinkDelegate, NodeListenerDelegate {
 
     private func acceptNode(_ socket: Int32) {
         guard let own = credential.current, established.count < Limits.neighboursMaximum else {
-            return RawSocket.abort(socket)
+            return Socket.abort(socket)
         }
         let session = NodeSession(
             accepting: own, makeEphemeral: HostCredential.ephemeral, at: Now.current())

@@ -1,6 +1,5 @@
 // A port of this host at which other hosts connect: their nodes, and guests with an invitation.
 
-import CLinuxShims
 import Glibc
 import Logging
 import NIOCore
@@ -29,7 +28,7 @@ final class NodeListener {
     init(
         at endpoint: Endpoint, on loop: any EventLoop, delegate: any NodeListenerDelegate
     ) throws(SystemError) {
-        let (socket, bound) = try RawSocket.listen(at: endpoint)
+        let (socket, bound) = try Socket.listenTCP(at: endpoint)
         self.endpoint = bound
         self.delegate = delegate
         let owner = NIOLoopBoundBox<NodeListener?>.makeEmptyBox(eventLoop: loop)
@@ -39,7 +38,7 @@ final class NodeListener {
             [socket],
             admit: { socket in
                 loop.execute {
-                    guard let listener = owner.value else { return RawSocket.abort(socket) }
+                    guard let listener = owner.value else { return Socket.abort(socket) }
                     listener.take(socket)
                 }
             },
@@ -55,8 +54,8 @@ final class NodeListener {
 
     private func take(_ socket: Int32) {
         acceptor.taken()
-        guard let delegate, let flight = RawSocket.firstFlight(on: socket) else {
-            return RawSocket.abort(socket)
+        guard let delegate, let flight = Socket.firstFlight(on: socket) else {
+            return Socket.abort(socket)
         }
         delegate.accept(socket, flight)
     }
@@ -91,12 +90,12 @@ private final class RefusalGate: @unchecked Sendable {
         }
         guard let before else { return nil }
         let why =
-            switch RawSocket.firstFlight(on: socket)?.preamble.pattern {
+            switch Socket.firstFlight(on: socket)?.preamble.pattern {
             case nil: "its first bytes aren't those of mesh/1"
             case .invitation?: "it comes by an invitation that isn't open here"
             case .xx?, .xk?, .called?: "it is of another trust domain, or replays a recorded handshake"
             }
-        let name = RawSocket.peerEndpoint(of: socket).map { "\($0)" } ?? "a peer that has gone"
+        let name = Socket.peerEndpoint(of: socket).map { "\($0)" } ?? "a peer that has gone"
         return
             "a connection of \(name) is refused: \(why)\(before > 0 ? ", as \(before) were before it" : "")"
     }

@@ -86,8 +86,7 @@ final class ProcessWatch: Sendable {
         // Under the lock, since the descriptor may be closed and be another's without it.
         state.withLock { state in
             guard state.watched.contains(token) else { return true }
-            var question = pollfd(fd: token.descriptor, events: Int16(POLLIN), revents: 0)
-            return poll(&question, 1, 0) == 1
+            return Poll.hasInput(token.descriptor)
         }
     }
 

@@ -46,18 +46,21 @@ struct RuntimeFolder {
 
     /// Binds a socket in place of what an earlier node left, and listens.
     func listen(at path: String) throws(FileError) -> Int32 {
-        let listener = socket(AF_UNIX, RuntimeFolder.streamType, 0)
-        guard listener >= 0 else { throw FileError(path, call: "socket") }
+        guard let listener = Socket.make(AF_UNIX, isBlocking: false) else {
+            throw FileError(path, call: "socket")
+        }
         unlink(path)
         // bind(2) gives the name the mode of the socket itself, less the umask: nobody can connect between
         // bind and a later chmod who may not afterwards.
         guard fchmod(listener, isSystem ? 0o666 : 0o600) == 0 else {
             throw FileError(path, call: "fchmod")
         }
-        guard SocketPath.bind(listener, to: path) == 0 else { throw FileError(path, call: "bind") }
+        guard Socket.bind(listener, to: path) == 0 else { throw FileError(path, call: "bind") }
         // The umask may have taken what other users' sidecars need.
         if isSystem, chmod(path, 0o666) != 0 { throw FileError(path, call: "chmod") }
-        guard Glibc.listen(listener, listenBacklog) == 0 else { throw FileError(path, call: "listen") }
+        guard Socket.listen(listener, backlog: listenBacklog) == 0 else {
+            throw FileError(path, call: "listen")
+        }
         return listener
     }
 
@@ -68,28 +71,19 @@ struct RuntimeFolder {
     func retire(listeners: [(path: String, descriptor: Int32)]) -> Bool {
         guard !isShared else { return false }
         for (path, _) in listeners { rename(path, path + ".retired") }
-        let isAwaited = listeners.contains { RuntimeFolder.hasConnection($0.descriptor) }
+        let isAwaited = listeners.contains { Poll.hasInput($0.descriptor) }
         for (path, _) in listeners {
             if isAwaited { rename(path + ".retired", path) } else { unlink(path + ".retired") }
         }
         return !isAwaited
     }
 
-    private static func hasConnection(_ listener: Int32) -> Bool {
-        var poll = pollfd(fd: listener, events: Int16(POLLIN), revents: 0)
-        return Glibc.poll(&poll, 1, 0) > 0
-    }
-
     /// Whether somebody accepts connections at `path`.
     private static func answers(_ path: String) -> Bool {
-        let probe = socket(AF_UNIX, streamType, 0)
-        guard probe >= 0 else { return false }
-        defer { close(probe) }
-        return SocketPath.connect(probe, to: path) == 0
+        guard let probe = Socket.connected(to: path, isBlocking: false) else { return false }
+        close(probe)
+        return true
     }
-
-    private static let streamType =
-        Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue)
 }
 
 /// 2 s for a node that is about to end.

@@ -6,6 +6,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// Who connected, as the kernel says.
@@ -122,9 +123,7 @@ final class ServerSocket {
         guard connectionCount < connectionCountMaximum else { throw ConnectionRefusal.tooMany }
         let pipeline = channel.pipeline.syncOperations
         let peer = try pipeline.withUnsafeTransportIfAvailable(of: NIOBSDSocket.Handle.self) { socket in
-            var processID: pid_t = 0
-            var userID: uid_t = 0
-            guard mesh_peer_credentials(socket, &processID, &userID) == 0 else {
+            guard let (processID, userID) = Socket.peer(of: socket) else {
                 throw ConnectionRefusal.unknownPeer
             }
             return PeerProcess(userID: userID, processID: processID)

@@ -13,7 +13,6 @@
 //   Where this host doesn't reach the callee's either, its neighbours are told of the call. One that does comes for it, as the
 //   callee would, and passes it on. No call goes through more than two.
 
-import CLinuxShims
 import Glibc
 import Logging
 import NIOCore
@@ -107,11 +106,11 @@ final class RelayDesk {
                 $0.topic == flight.preamble.topic && flight.isTagged(with: $0.tagKey)
             }?.instance
         }
-        guard relaying != .off else { return RawSocket.abort(socket) }
+        guard relaying != .off else { return Socket.abort(socket) }
         for (neighbour, callees) in callees {
             if let callee = callee(among: callees) { return hold(socket, for: callee, tell: [neighbour]) }
         }
-        guard let callee = callee(among: further) else { return RawSocket.abort(socket) }
+        guard let callee = callee(among: further) else { return Socket.abort(socket) }
         hold(socket, for: callee, tell: Array(callees.keys))
     }
 
@@ -119,12 +118,12 @@ final class RelayDesk {
     private func hold(_ socket: Int32, for callee: InstanceID, tell neighbours: [TopicTable.Neighbour]) {
         guard waiting.count + count < capacity, let number = CallNumber(HostCredential.random(16)) else {
             logger.notice("a call isn't relayed: \(capacity) are already")
-            return RawSocket.abort(socket)
+            return Socket.abort(socket)
         }
         let timer = eventLoop.assumeIsolated().scheduleTask(
             in: .nanoseconds(Int64(Limits.callBackSpan.nanoseconds))
         ) { [weak self] in
-            if let late = self?.waiting.removeValue(forKey: number) { RawSocket.abort(late.socket) }
+            if let late = self?.waiting.removeValue(forKey: number) { Socket.abort(late.socket) }
         }
         waiting[number] = Waiting(socket: socket, until: timer)
         for neighbour in neighbours { tell(.waits(number, for: callee), neighbour) }
@@ -151,14 +150,12 @@ final class RelayDesk {
 
     /// Blocks. Nil where nobody answers there.
     private static func connect(to place: Endpoint, saying flight: [UInt8]) -> Int32? {
-        let kind = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
-        let socket = Glibc.socket(place.address.isIPv4 ? AF_INET : AF_INET6, kind, 0)
-        guard socket >= 0 else { return nil }
-        _ = RawSocket.connect(socket, to: place)
-        var ready = pollfd(fd: socket, events: Int16(POLLOUT), revents: 0)
+        guard let socket = Socket.connected(to: place, isBlocking: false) else { return nil }
         // The first bytes of a connection always find room.
-        guard poll(&ready, 1, Int32(Limits.callBackSpan.milliseconds / 2)) == 1,
-            send(socket, flight, flight.count, Int32(MSG_NOSIGNAL)) == flight.count
+        guard
+            Poll.wait(for: .output(socket), milliseconds: Int(Limits.callBackSpan.milliseconds / 2))
+                == .ready,
+            Socket.send(flight, to: socket)
         else {
             close(socket)
             return nil
@@ -177,12 +174,12 @@ final class RelayDesk {
                 splicer = try Splicer()
                 use(relaying)
             }
-            guard RawSocket.takeCalledFlight(from: socket) else { throw SystemError("recv", code: EPROTO) }
+            guard Socket.takeCalledFlight(from: socket) else { throw SystemError("recv", code: EPROTO) }
             splicer?.join(call.socket, socket)
         } catch {
             logger.error("a call can't be relayed: \(error)")
-            RawSocket.abort(call.socket)
-            RawSocket.abort(socket)
+            Socket.abort(call.socket)
+            Socket.abort(socket)
         }
         return true
     }

@@ -130,9 +130,7 @@ private struct SplicerLoop {
     mutating func join(_ first: Int32, _ second: Int32) {
         let pair = Pair(first, second)
         for socket in [first, second] {
-            var one: Int32 = 1
-            setsockopt(
-                socket, Int32(IPPROTO_TCP), TCP_NODELAY, &one, socklen_t(MemoryLayout<Int32>.size))
+            Socket.set(.noDelay, on: socket)
             pairs[socket] = pair
             mesh_epoll_want(epoll, socket, Self.all, 0)
         }
@@ -252,7 +250,7 @@ private struct SplicerLoop {
             }
             pairs[direction.from] = nil
             ready.removeAll { $0 == direction.from }
-            if isBroken { RawSocket.abort(direction.from) } else { Glibc.close(direction.from) }
+            if isBroken { Socket.abort(direction.from) } else { Glibc.close(direction.from) }
         }
     }
 

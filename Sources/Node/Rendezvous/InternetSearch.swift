@@ -225,16 +225,7 @@ final class InternetSearch {
     private static func resolve(_ names: [String]) -> [Endpoint] {
         names.flatMap { name -> [Endpoint] in
             guard let (host, port) = try? ConfigurationGrammar.hostAndPort(name, fix: "") else { return [] }
-            var hints = addrinfo()
-            hints.ai_socktype = Int32(SOCK_DGRAM.rawValue)
-            var list: UnsafeMutablePointer<addrinfo>?
-            guard getaddrinfo(host, "\(port)", &hints, &list) == 0 else { return [] }
-            defer { freeaddrinfo(list) }
-            return sequence(first: list) { $0?.pointee.ai_next }.prefix { $0 != nil }.compactMap { entry in
-                guard let entry = entry?.pointee else { return nil }
-                return Endpoint(
-                    raw: UnsafeRawBufferPointer(start: entry.ai_addr, count: Int(entry.ai_addrlen)))
-            }
+            return (try? ResolvedAddress.all(of: host, port: port))?.compactMap(\.endpoint) ?? []
         }
     }
 }

@@ -23,13 +23,11 @@ struct RendezvousLoop {
     }
 
     mutating func run(using numbers: inout some RandomNumberGenerator) {
-        var waited = ([RendezvousProcess.channel] + sockets.map(\.descriptor)).map {
-            pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
-        }
+        var waited = ([RendezvousProcess.channel] + sockets.map(\.descriptor)).map(Poll.Source.input)
         while true {
             guard wait(&waited) else { continue }
-            if waited[0].revents != 0, !takeOrders(using: &numbers) { return }
-            for (index, socket) in sockets.enumerated() where waited[index + 1].revents != 0 {
+            if waited[0].isReady, !takeOrders(using: &numbers) { return }
+            for (index, socket) in sockets.enumerated() where waited[index + 1].isReady {
                 receive(from: socket.descriptor, using: &numbers)
             }
             perform(worker.passTime(to: MonotonicTime.current(), using: &numbers))
@@ -37,9 +35,10 @@ struct RendezvousLoop {
     }
 
     /// - Returns: false after a signal.
-    private mutating func wait(_ waited: inout [pollfd]) -> Bool {
+    private mutating func wait(_ waited: inout [Poll.Source]) -> Bool {
         let span = worker.nextDeadline.map { ($0 - MonotonicTime.current()).milliseconds + 1 }
-        return poll(&waited, nfds_t(waited.count), span.map { Int32(clamping: $0) } ?? -1) >= 0
+        let outcome = Poll.wait(for: &waited, milliseconds: span.map { Int(clamping: $0) } ?? -1)
+        return outcome == .ready || outcome == .timedOut
     }
 
     /// - Returns: false where the node has ended, or isn't understood.
@@ -47,32 +46,22 @@ struct RendezvousLoop {
         let count = recv(RendezvousProcess.channel, &buffer, buffer.count, Int32(MSG_DONTWAIT))
         guard count > 0 else { return count < 0 && (errno == EAGAIN || errno == EINTR) }
         pending += buffer[..<count]
-        while pending.count >= 4 {
-            let size = pending.prefix(4).reduce(0) { $0 << 8 | Int($1) }
-            guard size <= RendezvousProcess.frameBytesMaximum else { return false }
-            guard pending.count >= 4 + size else { return true }
-            guard let order = RendezvousOrder(canonical: Array(pending[4..<4 + size])) else { return false }
-            pending.removeFirst(4 + size)
-            perform(worker.take(order, at: MonotonicTime.current(), using: &numbers))
-        }
+        do {
+            while let body = try LengthPrefix.takeFrame(
+                from: &pending, atMost: RendezvousProcess.frameBytesMaximum)
+            {
+                guard let order = RendezvousOrder(canonical: body) else { return false }
+                perform(worker.take(order, at: MonotonicTime.current(), using: &numbers))
+            }
+        } catch { return false }
         return true
     }
 
     private mutating func receive(from socket: Int32, using numbers: inout some RandomNumberGenerator) {
-        var address = sockaddr_storage()
-        var size = socklen_t(MemoryLayout<sockaddr_storage>.size)
-        let count = withUnsafeMutablePointer(to: &address) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                recvfrom(
-                    socket, &buffer, RendezvousLimits.datagramBytesMaximum + 1, Int32(MSG_DONTWAIT),
-                    $0,
-                    &size)
-            }
-        }
-        let sender = withUnsafeBytes(of: &address) {
-            Endpoint(raw: UnsafeRawBufferPointer(rebasing: $0[..<Int(size)]))
-        }
-        guard count > 0, let sender, let place = Place(sender) else { return }
+        let limit = RendezvousLimits.datagramBytesMaximum + 1
+        guard let (count, sender) = Socket.receiveDatagram(from: socket, into: &buffer, atMost: limit),
+            count > 0, let sender, let place = Place(sender)
+        else { return }
         let datagram = Array(buffer[..<count])
         perform(worker.receive(datagram, from: place, at: MonotonicTime.current(), using: &numbers))
     }
@@ -82,26 +71,15 @@ struct RendezvousLoop {
             switch effect {
             case .send(let datagram, let place):
                 guard let socket = sockets.first(where: { $0.isIPv4 == place.isIPv4 }) else { continue }
-                // What doesn't leave is as lost as what gets lost on its way.
-                _ = place.endpoint.withSocketAddress {
-                    sendto(
-                        socket.descriptor, datagram, datagram.count,
-                        Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT), $0, $1)
-                }
+                Socket.sendDatagram(datagram, by: socket.descriptor, to: place.endpoint)
             case .report(let report): tell(report.encoded())
             }
         }
     }
 
     private func tell(_ body: [UInt8]) {
-        var rest = (0..<4).map { UInt8(truncatingIfNeeded: body.count >> (24 - 8 * $0)) } + body
-        while !rest.isEmpty {
-            let count = send(RendezvousProcess.channel, rest, rest.count, Int32(MSG_NOSIGNAL))
-            if count < 0 && errno == EINTR { continue }
-            // The next wait sees the end of the channel.
-            guard count > 0 else { return }
-            rest.removeFirst(count)
-        }
+        // After a failure, the next wait sees the end of the channel.
+        try? FramedStream(descriptor: RendezvousProcess.channel).write(body)
     }
 }
 

@@ -31,19 +31,17 @@ final class RendezvousProcess {
         self.eventLoop = eventLoop
         self.report = report
         self.ended = ended
-        var ends: [Int32] = [-1, -1]
-        let type = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue)
-        guard socketpair(AF_UNIX, type, 0, &ends) == 0 else { throw SystemError("socketpair") }
+        guard let ends = Socket.pair(isBlocking: true) else { throw SystemError("socketpair") }
         let sockets = [Endpoint(IPAddress(v4: 0), 0), Endpoint(IPAddress(high: 0, low: 0), 0)].compactMap {
             RendezvousProcess.open($0)
         }
-        defer { for descriptor in sockets + [ends[1]] { close(descriptor) } }
+        defer { for descriptor in sockets + [ends.1] { close(descriptor) } }
         do throws(SystemError) {
             guard !sockets.isEmpty else { throw SystemError("UDP sockets", code: EAFNOSUPPORT) }
-            let processID = try NodePart.start("rendezvous", handing: [ends[1]] + sockets)
-            connect(ends[0], to: processID)
+            let processID = try NodePart.start("rendezvous", handing: [ends.1] + sockets)
+            connect(ends.0, to: processID)
         } catch {
-            close(ends[0])
+            close(ends.0)
             throw error
         }
     }
@@ -62,18 +60,9 @@ final class RendezvousProcess {
 
     /// On any port: nobody outside needs to know it. Nil where the kernel lacks the family.
     private static func open(_ place: Endpoint) -> Int32? {
-        let type = Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue)
-        let isIPv4 = place.address.isIPv4
-        let descriptor = socket(isIPv4 ? AF_INET : AF_INET6, type, 0)
-        guard descriptor >= 0 else { return nil }
-        var one: Int32 = 1
-        // IPPROTO_IPV6, IPV6_V6ONLY.
-        if !isIPv4 { setsockopt(descriptor, 41, 26, &one, socklen_t(MemoryLayout<Int32>.size)) }
-        guard RawSocket.bind(descriptor, to: place) == 0 else {
-            close(descriptor)
-            return nil
+        Socket.bound(to: place, .datagrams, isBlocking: true) {
+            if place.address.isV6 { Socket.set(.ipv6Only, on: $0) }
         }
-        return descriptor
     }
 
     private func connect(_ socket: Int32, to processID: pid_t) {

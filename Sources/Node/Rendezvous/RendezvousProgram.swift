@@ -38,10 +38,6 @@ enum RendezvousProgram {
     }
 
     private static func kind(of descriptor: Int32) -> [Int32] {
-        [SO_DOMAIN, SO_TYPE].map { option in
-            var value: Int32 = -1
-            var size = socklen_t(MemoryLayout<Int32>.size)
-            return getsockopt(descriptor, SOL_SOCKET, option, &value, &size) == 0 ? value : -1
-        }
+        [SO_DOMAIN, SO_TYPE].map { Socket.value(.general($0), of: descriptor) ?? -1 }
     }
 }

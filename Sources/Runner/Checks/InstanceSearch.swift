@@ -1,6 +1,5 @@
 // Where the launch of a process takes orders: its instance's folder, known by the record that lies there.
 
-import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
@@ -52,10 +51,10 @@ struct InstanceSearch {
     /// - Returns: the socket on which the answer comes; nil where no sidecar takes the request.
     mutating func post(_ route: String, _ body: [UInt8], to process: pid_t) -> Int32? {
         guard let path = path(MeshPaths.adminSocketName, of: process) else { return nil }
-        let socket = RunnerSocket.connect(to: path, type: SOCK_STREAM)
-        guard socket >= 0 else { return nil }
-        let head = "POST \(route) HTTP/1.1\r\nHost: mesh\r\nContent-Length: \(body.count)\r\n\r\n"
-        if RunnerSocket.send(Array(head.utf8) + body, to: socket, waiting: 1_000) { return socket }
+        guard let socket = Socket.connected(to: path, isBlocking: false) else { return nil }
+        let head = HTTPMessageHead.encodeRequest(
+            "POST", route, fields: ["Host: mesh", "Content-Length: \(body.count)"])
+        if Socket.send(head + body, to: socket, waiting: 1_000) { return socket }
         close(socket)
         return nil
     }
@@ -68,8 +67,7 @@ struct InstanceSearch {
         }
         defer { close(socket) }
         // It answers at once, and a connection that is closed before might not be read.
-        var polled = pollfd(fd: socket, events: Int16(POLLIN), revents: 0)
-        poll(&polled, 1, 100)
+        Poll.wait(for: .input(socket), milliseconds: 100)
     }
 
     mutating func forget(_ process: pid_t) { found[process] = nil }

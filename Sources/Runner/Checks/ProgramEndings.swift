@@ -16,7 +16,7 @@ final class ProgramEnding {
 
     /// Nil where the workload can't be asked.
     init?(_ program: String, _ process: pid_t, at path: String, killAt: MonotonicTime) {
-        connection = RunnerSocket.connect(to: path, type: SOCK_SEQPACKET)
+        connection = Socket.connected(to: path, .packets, isBlocking: false) ?? -1
         (self.program, self.process, self.killAt) = (program, process, killAt)
         guard connection >= 0 else { return nil }
         send(.follow(program))

@@ -37,14 +37,13 @@ extension Runner {
 
     func takeReload(_ slot: Slot) {
         guard let reload = reloads[slot] else { return }
-        var buffer = [UInt8](repeating: 0, count: 4_096)
-        let count = recv(reload.socket, &buffer, buffer.count, 0)
-        if count < 0, errno == EAGAIN || errno == EINTR { return }
+        let response = Socket.receive(from: reload.socket, atMost: 4_096)
+        if response?.isEmpty == true { return }
         endReload(slot)
-        guard !buffer.starts(with: "HTTP/1.1 200".utf8),
+        guard HTTPMessageHead(parsing: response ?? []).status != 200,
             case .running(reload.process, _)? = keeper.kept[slot]?.phase
         else { return }
-        let answer = buffer[..<max(0, count)].split(separator: UInt8(ascii: "\n")).last ?? []
+        let answer = response?.split(separator: UInt8(ascii: "\n")).last ?? []
         log(
             "\(slot) is restarted, since its sidecar refuses the change: \(String(decoding: answer, as: UTF8.self))"
         )

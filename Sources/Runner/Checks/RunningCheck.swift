@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct RunningCheck {
     let slot: Slot
@@ -19,7 +20,7 @@ struct RunningCheck {
     ) throws(RunnerFailure) {
         self.slot = slot
         self.process = process
-        connection = RunnerSocket.connect(to: path, type: SOCK_SEQPACKET)
+        connection = Socket.connected(to: path, .packets, isBlocking: false) ?? -1
         guard connection >= 0 else { throw RunnerFailure("can't ask its launch", code: errno) }
         var ends: [Int32] = [-1, -1]
         let null = open("/dev/null", O_RDONLY | O_CLOEXEC)

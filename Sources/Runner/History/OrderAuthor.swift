@@ -1,6 +1,5 @@
 // The person and the command behind a connection to the runner, as far as the kernel tells.
 
-import CLinuxShims
 import Glibc
 import SystemIO
 
@@ -11,8 +10,7 @@ struct OrderAuthor {
     private(set) var command = "mesh"
 
     init(at socket: Int32) {
-        var (process, id): (pid_t, uid_t) = (0, 0)
-        guard mesh_peer_credentials(socket, &process, &id) == 0 else { return }
+        guard let (process, id) = Socket.peer(of: socket) else { return }
         func words(_ file: String) -> [String] {
             (FileBytes.read("/proc/\(process)/\(file)", limit: 1 << 18) ?? []).split(separator: 0)
                 .map { String(decoding: $0, as: UTF8.self) }

@@ -3,6 +3,7 @@
 
 import Glibc
 import SidecarProtocol
+import SystemIO
 
 enum PublishedAddresses {
     /// The first one that this host doesn't have.
@@ -14,17 +15,10 @@ enum PublishedAddresses {
     }
 
     private static func isOwn(_ address: IPAddress) -> Bool {
-        let family = address.isIPv4 ? AF_INET : AF_INET6
-        let socket = socket(family, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-        guard socket >= 0 else { return false }
-        defer { close(socket) }
-        // sockaddr_in or sockaddr_in6 with port 0, which is any.
-        var bytes = [UInt8](repeating: 0, count: address.isIPv4 ? 16 : 28)
-        withUnsafeBytes(of: sa_family_t(family)) { bytes.replaceSubrange(0..<2, with: $0) }
-        let start = address.isIPv4 ? 4 : 8
-        bytes.replaceSubrange(start..<start + address.bytes.count, with: address.bytes)
-        return bytes.withUnsafeBytes {
-            bind(socket, $0.baseAddress!.assumingMemoryBound(to: sockaddr.self), socklen_t($0.count)) == 0
+        guard let socket = Socket.bound(to: Endpoint(address, 0), .datagrams, isBlocking: true) else {
+            return false
         }
+        close(socket)
+        return true
     }
 }

@@ -7,10 +7,10 @@
 //   read, and then what changes. Any of the three connections that ends is the end of this program, which its runner
 //   starts again.
 
-import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 struct StoreRelay {
     /// What a reply on the reading connection is about, in the order of the requests.
@@ -35,7 +35,7 @@ struct StoreRelay {
     }
 
     private init?(_ path: String) {
-        runner = RunnerSocket.connect(to: path, type: SOCK_STREAM)
+        runner = Socket.connected(to: path, isBlocking: false) ?? -1
         commands = ServiceCall.connect("state.mesh", port: 6379)
         events = ServiceCall.connect("state.mesh", port: 6379)
         guard runner >= 0, commands >= 0, events >= 0 else {
@@ -52,16 +52,16 @@ struct StoreRelay {
         else { return 1 }
         var isListening = false
         while true {
-            var polled = [runner, commands, events].map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) }
-            guard poll(&polled, 3, -1) >= 0 || errno == EINTR else { return 1 }
-            if polled[1].revents != 0 {
-                guard let piece = receive(commands) else { return 1 }
-                replies.add(piece)
+            var polled = [runner, commands, events].map(Poll.Source.input)
+            guard Poll.wait(for: &polled) != .failed else { return 1 }
+            if polled[1].isReady {
+                guard let piece = Socket.receive(from: commands) else { return 1 }
+                replies.add(piece[...])
                 while let reply = try? replies.next() { guard take(reply) else { return 1 } }
             }
-            if polled[2].revents != 0 {
-                guard let piece = receive(events) else { return 1 }
-                messages.add(piece)
+            if polled[2].isReady {
+                guard let piece = Socket.receive(from: events) else { return 1 }
+                messages.add(piece[...])
                 while let message = try? messages.next() {
                     guard hear(message) else { return 1 }
                     // From here on every change is told, so that nothing falls between reading and listening.
@@ -71,10 +71,10 @@ struct StoreRelay {
                     }
                 }
             }
-            if polled[0].revents != 0 {
-                guard let piece = receive(runner) else { return 0 }
+            if polled[0].isReady {
+                guard let piece = Socket.receive(from: runner) else { return 0 }
                 incoming += piece
-                guard takeOrders() else { return 1 }
+                guard (try? takeOrders()) == true else { return 1 }
             }
         }
     }
@@ -117,16 +117,9 @@ struct StoreRelay {
 
     // MARK: From the runner
 
-    private mutating func takeOrders() -> Bool {
-        while incoming.count >= 4 {
-            let length = incoming[..<4].reduce(0) { $0 << 8 | Int($1) }
-            guard length <= Limits.runnerFrameBytesMaximum else { return false }
-            guard incoming.count >= 4 + length else { return true }
-            guard
-                case .tell(let key, let value)? = try? RunnerAnswer(
-                    canonical: Array(incoming[4..<4 + length]))
-            else { return false }
-            incoming.removeFirst(4 + length)
+    private mutating func takeOrders() throws -> Bool {
+        while let body = try LengthPrefix.takeFrame(from: &incoming, atMost: Limits.runnerFrameBytesMaximum) {
+            guard case .tell(let key, let value) = try RunnerAnswer(canonical: body) else { return false }
             let isCalled = key == "beat"
             expected.append(.nothing)
             let words = [Array((isCalled ? "PUBLISH" : "SET").utf8), Array(key.utf8), value]
@@ -136,20 +129,11 @@ struct StoreRelay {
     }
 
     private func tell(_ request: RunnerRequest) -> Bool {
-        send(runner, RunnerSocket.frame(request.encoded()))
-    }
-
-    // MARK: Bytes
-
-    private func receive(_ socket: Int32) -> ArraySlice<UInt8>? {
-        var buffer = [UInt8](repeating: 0, count: 65_536)
-        let count = recv(socket, &buffer, buffer.count, 0)
-        if count < 0, errno == EAGAIN || errno == EINTR { return [] }
-        return count > 0 ? buffer[..<count] : nil
+        send(runner, LengthPrefix.frame(request.encoded()))
     }
 
     private func send(_ socket: Int32, _ bytes: [UInt8]) -> Bool {
-        RunnerSocket.send(bytes, to: socket, waiting: 5_000)
+        Socket.send(bytes, to: socket, waiting: 5_000)
     }
 }
 
@@ -157,27 +141,11 @@ struct StoreRelay {
 enum ServiceCall {
     /// -1 with errno.
     static func connect(_ name: String, port: UInt16) -> Int32 {
-        var hints = addrinfo()
-        hints.ai_family = AF_INET
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        var found: UnsafeMutablePointer<addrinfo>?
-        guard getaddrinfo(name, "\(port)", &hints, &found) == 0, let found else {
+        guard let address = try? ResolvedAddress.all(of: name, port: port, family: AF_INET).first else {
             errno = EHOSTUNREACH
             return -1
         }
-        defer { freeaddrinfo(found) }
-        let socket = Glibc.socket(
-            AF_INET, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
-        guard socket >= 0 else { return -1 }
-        guard Glibc.connect(socket, found.pointee.ai_addr, found.pointee.ai_addrlen) == 0 else {
-            let code = errno
-            close(socket)
-            errno = code
-            return -1
-        }
-        var one: Int32 = 1
-        setsockopt(socket, Int32(IPPROTO_TCP), TCP_NODELAY, &one, 4)
-        return socket
+        return Socket.connected(to: address, isBlocking: true) { Socket.set(.noDelay, on: $0) } ?? -1
     }
 
     static func isConfirmation(_ message: RedisReplies.Reply, of kind: String) -> Bool {

@@ -56,7 +56,7 @@ final class DiscoveryRelay {
     init(_ driver: Driver, own: IPAddress) throws(SystemError) {
         (self.driver, self.own) = (driver, own)
         raw = try driver.sockets.take(SocketKind(place: .workload, use: .errors))
-        SocketOption.set(raw, Int32(IPPROTO_IP), IP_HDRINCL)
+        Socket.set(.ip(IP_HDRINCL), on: raw)
         watch = try DiscoverySocket(
             try driver.sockets.take(SocketKind(place: .workload, use: .packets)), events: driver.socketEvents,
             prepare: { mesh_watch_multicast($0, own.v4 ?? 0) == 0 },
@@ -79,9 +79,9 @@ final class DiscoveryRelay {
             guard let socket = isSearch ? search : member else { return }
             let data = group.rewritten(
                 group.askingGroup(datagram.data), own: own, as: membership.network.addresses.address)
-            echoes[DiscoveryRelay.hash(data, RawSocket.localEndpoint(of: socket.descriptor)?.port)] = now
+            echoes[DiscoveryRelay.hash(data, Socket.localEndpoint(of: socket.descriptor)?.port)] = now
             _ = mesh_send_multicast_by(socket.descriptor, membership.network.device, group == .mdns ? 255 : 2)
-            DiscoverySocket.send(data, by: socket.descriptor, to: group.endpoint)
+            Socket.sendDatagram(data, by: socket.descriptor, to: group.endpoint)
         }
     }
 
@@ -90,7 +90,7 @@ final class DiscoveryRelay {
         socket(for: asker) { () throws(SystemError) in
             try DiscoverySocket(
                 DiscoverySocket.ofHost(), events: driver.socketEvents,
-                prepare: { RawSocket.bind($0, to: Endpoint(IPAddress(v4: 0), 0)) == 0 },
+                prepare: { Socket.bind($0, to: Endpoint(IPAddress(v4: 0), 0)) == 0 },
                 received: { [unowned self] data, sender in
                     guard let sender,
                         members.keys.contains(where: { $0.network.addresses.contains(sender.address) }),
@@ -112,7 +112,7 @@ final class DiscoveryRelay {
         let data = group.askingGroup(data)
         if group.isAnsweredDirectly(data, fromPort: sender.port) {
             guard let socket = standIn(for: sender, as: membership),
-                let local = RawSocket.localEndpoint(of: socket.descriptor)
+                let local = Socket.localEndpoint(of: socket.descriptor)
             else { return }
             sender = local
         } else {
@@ -132,7 +132,7 @@ final class DiscoveryRelay {
                 try driver.sockets.take(SocketKind(place: .workload, use: .datagrams)),
                 events: driver.socketEvents,
                 prepare: {
-                    RawSocket.bind($0, to: Endpoint(driver.standIns.address(for: asker.address), 0)) == 0
+                    Socket.bind($0, to: Endpoint(driver.standIns.address(for: asker.address), 0)) == 0
                 },
                 received: { [unowned self] data, _ in
                     guard let member = members[membership], driver.core.mayLeave, outward.take(at: now) else {
@@ -140,13 +140,13 @@ final class DiscoveryRelay {
                     }
                     let answer = membership.group.rewritten(
                         data, own: own, as: membership.network.addresses.address)
-                    DiscoverySocket.send(answer, by: member.descriptor, to: asker)
+                    Socket.sendDatagram(answer, by: member.descriptor, to: asker)
                 })
         }
     }
 
     private func deliver(_ datagram: DiscoveryDatagram) {
-        DiscoverySocket.send(datagram.packet, by: raw, to: Endpoint(datagram.destination.address, 0))
+        Socket.sendDatagram(datagram.packet, by: raw, to: Endpoint(datagram.destination.address, 0))
     }
 
     // MARK: Sockets
@@ -195,8 +195,8 @@ final class DiscoveryRelay {
         return try DiscoverySocket(
             DiscoverySocket.ofHost(), events: driver.socketEvents,
             prepare: {
-                SocketOption.set($0, SOL_SOCKET, SO_REUSEADDR)
-                return RawSocket.bind($0, to: group) == 0
+                Socket.set(.reuseAddress, on: $0)
+                return Socket.bind($0, to: group) == 0
                     && mesh_join_group($0, group.address.v4 ?? 0, membership.network.device) == 0
             }, received: { [unowned self] in heard($0, from: $1, as: membership) })
     }

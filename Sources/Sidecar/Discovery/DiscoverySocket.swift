@@ -1,6 +1,5 @@
 // A socket of the relay for mDNS and SSDP, on the event loop.
 
-import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
@@ -35,24 +34,14 @@ final class DiscoverySocket: SocketUser {
 
     /// A blank UDP socket of the host's network.
     static func ofHost() -> Int32 {
-        socket(AF_INET, Int32(SOCK_DGRAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue), 0)
-    }
-
-    /// A datagram that finds no room is lost, as on a network.
-    static func send(_ data: [UInt8], by descriptor: Int32, to receiver: Endpoint) {
-        _ = receiver.withSocketAddress { sendto(descriptor, data, data.count, Int32(MSG_DONTWAIT), $0, $1) }
+        Socket.make(AF_INET, .datagrams, isBlocking: false) ?? -1
     }
 
     func ready(_ events: UInt32) {
         var data = [UInt8](repeating: 0, count: DiscoveryDatagram.bytesMaximum + 1)
         for _ in 0..<DiscoverySocket.batch where isOpen {
-            var address = sockaddr()
-            var size = socklen_t(MemoryLayout<sockaddr>.size)
-            let count = recvfrom(descriptor, &data, data.count, 0, &address, &size)
-            guard count >= 0 else { return }
-            if count < data.count {
-                received(Array(data[..<count]), withUnsafeBytes(of: address) { Endpoint(raw: $0) })
-            }
+            guard let (count, sender) = Socket.receiveDatagram(from: descriptor, into: &data) else { return }
+            if count < data.count { received(Array(data[..<count]), sender) }
         }
     }
 

@@ -43,7 +43,7 @@ final class DrillRun {
         var listening = WorkloadConfiguration(workload: pair.callee.configuration.workload)
         listening.listen = ["127.0.0.1:0"]
         listener = try PeerListener(listening, on: loop) { [weak self] socket in
-            guard let self else { return RawSocket.abort(socket) }
+            guard let self else { return Socket.abort(socket) }
             callee.accept(socket)
         }
         try listener?.use(callee.firstFlightKeys)

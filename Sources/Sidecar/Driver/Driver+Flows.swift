@@ -138,8 +138,8 @@ extension Driver: FlowOwner {
 
     /// The workload took the connection.
     private func adopt(_ socket: Int32, _ id: FlowHandle) {
-        guard let delivery = deliveries.removeValue(forKey: id) else { return RawSocket.abort(socket) }
-        guard let link = links[delivery.link] else { return RawSocket.abort(socket) }
+        guard let delivery = deliveries.removeValue(forKey: id) else { return Socket.abort(socket) }
+        guard let link = links[delivery.link] else { return Socket.abort(socket) }
         if delivery.lendsSocket { return splice(socket, id, delivery, link) }
         let flow = FlowSocket(socket, handle: id, owner: self, events: socketEvents, isOutbound: false)
         flows[id] = flow

@@ -18,7 +18,7 @@ extension Driver: PeerLinkDelegate {
 
     /// To a sidecar of this host and user, whose folder lies beside our own.
     private func connectLocally(to instance: InstanceID) -> Int32? {
-        RawSocket.connectUnix(to: paths.peersSocket(of: instance), isPatient: false)
+        Socket.connected(to: paths.peersSocket(of: instance), isBlocking: false)
     }
 
     /// A peer connected to our listening socket, with a right first flight.
@@ -26,7 +26,7 @@ extension Driver: PeerLinkDelegate {
 
     func accept(_ socket: Int32, _ path: LinkPath) {
         guard let credentials, stage != .stopping, links.count < Limits.linksMaximum else {
-            return RawSocket.abort(socket)
+            return Socket.abort(socket)
         }
         let id = LinkID(number: LinkID.firstAccepted.number + acceptedLinkCount)
         acceptedLinkCount += 1

@@ -1,9 +1,9 @@
 // The node's end is this sidecar's business, too: its launcher starts the next one.
 
-import CLinuxShims
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// What a driver keeps of a node that it misses.
@@ -16,9 +16,7 @@ extension Driver {
     /// Who made the socket that this process got from its launcher. Unlike its parent's number it stays the
     /// launcher's once that has ended. 0 where it can't be said.
     static var launcherProcessID: Int32 {
-        var process: Int32 = 0
-        var user: UInt32 = 0
-        return mesh_peer_credentials(Sidecar.launcherSocket, &process, &user) == 0 ? process : 0
+        Socket.peer(of: Sidecar.launcherSocket)?.process ?? 0
     }
 
     func foundNode() {

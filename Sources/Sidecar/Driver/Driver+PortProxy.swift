@@ -89,10 +89,8 @@ extension Driver {
 
 extension Publication {
     fileprivate func isServed(by socket: Int32) -> Bool {
-        var type: Int32 = 0
-        var size = socklen_t(MemoryLayout<Int32>.size)
-        getsockopt(socket, SOL_SOCKET, SO_TYPE, &type, &size)
-        guard let local = RawSocket.localEndpoint(of: socket), local.port == port.port,
+        let type = Socket.value(.general(SO_TYPE), of: socket)
+        guard let local = Socket.localEndpoint(of: socket), local.port == port.port,
             (type == Int32(SOCK_STREAM.rawValue)) == (port.protocol == .tcp)
         else { return false }
         let isAny = local.address.high == 0 && local.address.low == 0

@@ -33,7 +33,7 @@ extension Driver {
     /// A callee has connected that was asked to: the handshake is ours to begin.
     func called(_ socket: Int32, _ number: CallNumber) {
         guard let call = awaitedCalls.removeValue(forKey: number), let credential = credentials?.current
-        else { return RawSocket.abort(socket) }
+        else { return Socket.abort(socket) }
         links[call.link] = PeerLink.begin(
             id: call.link, target: call.target, credential: credential, over: socket, on: socketEvents,
             delegate: self)

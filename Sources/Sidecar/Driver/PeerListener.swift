@@ -1,6 +1,5 @@
 // The sidecar's own listening sockets, in the host's network: where peers' sidecars dial it.
 
-import CLinuxShims
 import Glibc
 import NIOCore
 import SidecarProtocol
@@ -42,7 +41,7 @@ final class PeerListener {
     ///   - accept: called on the loop with each other one whose first flight is right. Both take the socket over.
     init(
         _ configuration: WorkloadConfiguration, on loop: any EventLoop, local: String? = nil,
-        called: @escaping (Int32, CallNumber) -> Void = { socket, _ in RawSocket.abort(socket) },
+        called: @escaping (Int32, CallNumber) -> Void = { socket, _ in Socket.abort(socket) },
         accept: @escaping (Int32) -> Void
     ) throws(SystemError) {
         var sockets: [(socket: Int32, endpoint: Endpoint)] = []
@@ -50,7 +49,7 @@ final class PeerListener {
             sockets.append(try PeerListener.bindToAll())
         } else {
             for text in configuration.listen {
-                sockets.append(try RawSocket.listen(at: PeerListener.parse(text, of: "listen")))
+                sockets.append(try Socket.listenTCP(at: PeerListener.parse(text, of: "listen")))
             }
         }
         var endpoints: [Endpoint] = []
@@ -66,12 +65,12 @@ final class PeerListener {
         self.owner = owner
         var listeners = sockets.map(\.socket)
         // Without it they come by TCP.
-        if !isChosen, let local, let near = try? RawSocket.listenUnix(at: local, backlog: 4096) {
+        if !isChosen, let local, let near = try? Socket.listenUnix(at: local, backlog: 4096) {
             listeners.append(near)
         }
         acceptor = PeerAcceptor(listeners) { socket in
             loop.execute {
-                guard let listener = owner.value else { return RawSocket.abort(socket) }
+                guard let listener = owner.value else { return Socket.abort(socket) }
                 listener.take(socket)
             }
         }
@@ -87,7 +86,7 @@ final class PeerListener {
     func isReached(at endpoints: [Endpoint], _ relays: [Endpoint], through path: String) -> Bool {
         guard !isChosen else { return false }
         if !isGiven, !endpoints.isEmpty {
-            guard let giver = RawSocket.connectUnix(to: path) else { return false }
+            guard let giver = Socket.connectInTurn(to: path) else { return false }
             acceptor.take(from: giver)
             isGiven = true
         }
@@ -100,10 +99,10 @@ final class PeerListener {
 
     private func take(_ socket: Int32) {
         acceptor.taken()
-        let flight = RawSocket.firstFlight(on: socket)
+        let flight = Socket.firstFlight(on: socket)
         let isCalled = flight?.preamble.pattern == .called
-        guard let flight, !isCalled || RawSocket.takeCalledFlight(from: socket) else {
-            return RawSocket.abort(socket)
+        guard let flight, !isCalled || Socket.takeCalledFlight(from: socket) else {
+            return Socket.abort(socket)
         }
         if isCalled { called(socket, CallNumber(flight)) } else { accept(socket) }
     }
@@ -120,8 +119,8 @@ final class PeerListener {
     /// Both families by one socket, or IPv4 alone where the kernel has no IPv6.
     private static func bindToAll() throws(SystemError) -> (Int32, Endpoint) {
         let any6 = IPAddress([UInt8](repeating: 0, count: 16))!
-        if let both = try? RawSocket.listen(at: Endpoint(any6, 0)) { return both }
-        return try RawSocket.listen(at: Endpoint(IPAddress(v4: 0), 0))
+        if let both = try? Socket.listenTCP(at: Endpoint(any6, 0)) { return both }
+        return try Socket.listenTCP(at: Endpoint(IPAddress(v4: 0), 0))
     }
 
     /// `127.0.0.1:7000` or `[::1]:7000`.

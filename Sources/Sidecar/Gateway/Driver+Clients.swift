@@ -3,6 +3,7 @@
 
 import Glibc
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// What a client's flow holds beside its socket.
@@ -17,7 +18,7 @@ extension Driver {
         guard stage != .stopping, flows.count < flowsMaximum else {
             counters.refusedConnections += 1
             arrival.load.add(-1)
-            return RawSocket.abort(arrival.socket)
+            return Socket.abort(arrival.socket)
         }
         let flow = FlowSocket(arrival.socket, handle: nextFlow(), owner: self, events: socketEvents)
         flow.preface = arrival.header

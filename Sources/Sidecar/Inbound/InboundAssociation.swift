@@ -74,12 +74,12 @@ final class InboundAssociation: ChannelInboundHandler, Association {
         kind.use = .datagrams
         let socket = try sockets.take(kind)
         let shares = kind.place == .mesh && !callerPorts.isTaken(from: route.source, to: route.destination)
-        if shares { SocketOption.set(socket, SOL_SOCKET, SO_REUSEADDR) }
-        let hasOwnPort = RawSocket.bind(socket, to: route.source) == 0
+        if shares { Socket.set(.reuseAddress, on: socket) }
+        let hasOwnPort = Socket.bind(socket, to: route.source) == 0
         var code: Int32 = 0
         if !hasOwnPort {
-            SocketOption.set(socket, SOL_SOCKET, SO_REUSEADDR, false)
-            code = RawSocket.bind(socket, to: Endpoint(route.source.address, 0))
+            Socket.set(.reuseAddress, to: 0, on: socket)
+            code = Socket.bind(socket, to: Endpoint(route.source.address, 0))
         }
         if code == 0 { code = InboundAssociation.reportRefusals(socket, isIPv6: kind.isIPv6) }
         guard code == 0 else {
@@ -106,7 +106,7 @@ final class InboundAssociation: ChannelInboundHandler, Association {
 
     /// Another socket has the same port from now on, and gets all but the answers of the port that was asked.
     func narrow() {
-        if let destination { _ = RawSocket.connect(descriptor, to: destination) }
+        if let destination { _ = Socket.connect(descriptor, to: destination) }
     }
 
     private func releasePort() {
@@ -116,11 +116,7 @@ final class InboundAssociation: ChannelInboundHandler, Association {
 
     /// The kernel tells of refused datagrams on a socket that isn't connected only where it is asked to.
     private static func reportRefusals(_ socket: Int32, isIPv6: Bool) -> Int32 {
-        let (level, option) =
-            isIPv6
-            ? (Int32(IPPROTO_IPV6), SocketOption.ipv6ReceiveErrors)
-            : (Int32(IPPROTO_IP), SocketOption.receiveErrors)
-        return SocketOption.set(socket, level, option)
+        Socket.set(isIPv6 ? .ipv6ReceiveErrors : .receiveErrors, on: socket) ? 0 : errno
     }
 
     func join(_ link: any StreamLink, _ stream: StreamID) {
@@ -162,7 +158,7 @@ final class InboundAssociation: ChannelInboundHandler, Association {
         guard context === self.context else { return }
         // What was reported stays with the socket, and wakes the loop, until it is read.
         var byte: UInt8 = 0
-        while recv(descriptor, &byte, 1, SocketOption.errorQueue | Int32(MSG_DONTWAIT)) >= 0 {}
+        while recv(descriptor, &byte, 1, Int32(MSG_ERRQUEUE) | Int32(MSG_DONTWAIT)) >= 0 {}
         guard !isOver, let error = error as? IOError, error.errnoCode == ECONNREFUSED else {
             return
         }

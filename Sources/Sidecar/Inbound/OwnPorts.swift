@@ -51,7 +51,7 @@ final class OwnPorts {
 
     private func open(_ endpoint: Endpoint, _ port: UInt16) throws(SystemError) -> Listener {
         let listener = Listener(try sockets.take(SocketKind(place: .workload, use: .marked)))
-        guard RawSocket.bind(listener.socket, to: endpoint) == 0, listen(listener.socket, 1_024) == 0,
+        guard Socket.bind(listener.socket, to: endpoint) == 0, listen(listener.socket, 1_024) == 0,
             events.watchAll(SocketEvents.input, of: listener.socket, for: listener)
         else {
             let failure = SystemError("listen(\(endpoint))")
@@ -66,7 +66,7 @@ final class OwnPorts {
 
     private func accept(at endpoint: Endpoint, _ port: UInt16) {
         guard let listener = listeners[endpoint] else { return }
-        while let (connection, source) = RawSocket.accept(from: listener.socket) {
+        while let (connection, source) = Socket.accept(from: listener.socket) {
             if source?.address == endpoint.address { listener.expected -= 1 }
             lead(connection, from: source ?? endpoint, to: port, own: endpoint)
         }
@@ -91,7 +91,7 @@ final class OwnPorts {
             + [.local(.loopbackV6, from: Endpoint(.loopbackV6, 0), to: port)]
         let loop = events.eventLoop
         WorkloadConnector(routes: WorkloadRoutes(routes), loop: loop, sockets: sockets) { outcome in
-            guard case .connected(let server) = outcome else { return RawSocket.abort(connection) }
+            guard case .connected(let server) = outcome else { return Socket.abort(connection) }
             ConnectionEnd.join(connection, server, on: loop)
         }.start()
     }

@@ -92,7 +92,7 @@ final class WorkloadConnector {
     func cancel() {
         completion = nil
         retry?.cancel()
-        if pending >= 0 { RawSocket.abort(pending) }
+        if pending >= 0 { Socket.abort(pending) }
         pending = -1
     }
 
@@ -123,10 +123,10 @@ final class WorkloadConnector {
     /// Nil where `source` can't be used.
     private func open(_ route: WorkloadRoute, from source: Endpoint) throws(SystemError) -> Attempt? {
         let socket = try sockets.take(route.kind)
-        var code = RawSocket.bind(socket, to: source)
+        var code = Socket.bind(socket, to: source)
         if code == 0 {
-            code = RawSocket.connect(socket, to: route.destination)
-            if code == EINPROGRESS { code = RawSocket.connect(socket, to: route.destination) }
+            code = Socket.connect(socket, to: route.destination)
+            if code == EINPROGRESS { code = Socket.connect(socket, to: route.destination) }
         }
         switch code {
         case 0, EISCONN: return .connected(socket)
@@ -148,7 +148,7 @@ final class WorkloadConnector {
 
     private func ask(_ socket: Int32, _ route: WorkloadRoute, delay: TimeAmount) {
         pending = -1
-        switch RawSocket.connect(socket, to: route.destination) {
+        switch Socket.connect(socket, to: route.destination) {
         case 0, EISCONN: complete(.connected(socket))
         case EALREADY where .now() < deadline, EINPROGRESS where .now() < deadline:
             let next = min(delay.nanoseconds * 2, 50_000_000)

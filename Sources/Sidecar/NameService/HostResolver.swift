@@ -5,6 +5,7 @@ import Glibc
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 /// Asks it on threads, since it blocks: so many at once, and what comes beyond waits for its turn.
 final class HostResolver {
@@ -78,31 +79,20 @@ final class HostResolver {
     }
 
     private static func addresses(of host: String) -> NameLookup {
-        var hints = addrinfo()
-        hints.ai_family = AF_INET
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        var list: UnsafeMutablePointer<addrinfo>?
-        switch getaddrinfo(host, nil, &hints, &list) {
-        case 0: break
-        case EAI_NONAME: return .noSuchName
-        // glibc's codes for a name that has no address, or none of this family.
-        case -5, -9: return .addresses([])
-        default: return .failure
-        }
-        defer { freeaddrinfo(list) }
-        var found: [IPAddress] = []
-        var next = list
-        while let entry = next {
-            if let address = entry.pointee.ai_addr, entry.pointee.ai_family == AF_INET {
-                // sockaddr_in: family, port, then the address, in network order.
-                let number = UInt32(
-                    bigEndian: UnsafeRawPointer(address).loadUnaligned(fromByteOffset: 4, as: UInt32.self))
-                let ip = IPAddress(v4: number)
-                if !found.contains(ip) { found.append(ip) }
+        do {
+            var found: [IPAddress] = []
+            for entry in try ResolvedAddress.all(of: host, family: AF_INET) {
+                if let address = entry.endpoint?.address, !found.contains(address) { found.append(address) }
             }
-            next = entry.pointee.ai_next
+            return .addresses(found)
+        } catch {
+            switch error.code {
+            case EAI_NONAME: return .noSuchName
+            // glibc's codes for a name that has no address, or none of this family.
+            case -5, -9: return .addresses([])
+            default: return .failure
+            }
         }
-        return .addresses(found)
     }
 
     private static func records(of name: String, _ type: UInt16) -> Records {

@@ -119,7 +119,7 @@ final class NameService {
         _ kind: SocketKind, _ endpoint: Endpoint, _ sockets: NamespaceThread
     ) throws(SystemError) -> Int32 {
         let socket = try sockets.take(kind)
-        let code = RawSocket.bind(socket, to: endpoint)
+        let code = Socket.bind(socket, to: endpoint)
         guard code == 0 else {
             close(socket)
             throw SystemError("bind(\(endpoint), \(kind.use))", code: code)

@@ -88,32 +88,23 @@ final class NamespaceThread: Sendable {
 
     private func run() {
         let clock = mesh_clock_step_descriptor()
-        var sources = [
-            pollfd(fd: launcher, events: Int16(POLLIN), revents: 0),
-            pollfd(fd: -1, events: Int16(POLLIN), revents: 0),
-            pollfd(fd: clock, events: Int16(POLLIN), revents: 0),
-            pollfd(fd: -1, events: Int16(POLLIN), revents: 0),
-            pollfd(fd: -1, events: Int16(POLLIN), revents: 0),
-        ]
+        var sources = [launcher, -1, clock, -1, -1].map(Poll.Source.input)
         var place: SocketKind.Place?
         while true {
-            guard poll(&sources, nfds_t(sources.count), -1) >= 0 || errno == EINTR else {
+            guard Poll.wait(for: &sources) != .failed else {
                 return report(.failed("\(SystemError("poll"))"))
             }
-            if sources[2].revents != 0, stepped(clock) { report(.clockStepped) }
-            if sources[0].revents != 0, !receive(&place, &sources) {
-                sources[0].fd = -1
-                sources[0].revents = 0
+            if sources[2].isReady, stepped(clock) { report(.clockStepped) }
+            if sources[0].isReady, !receive(&place, &sources) { sources[0] = .input(-1) }
+            if sources[3].isReady, sources[3].descriptor >= 0 {
+                report(.dialsHeld(HeldDialReader.next(sources[3].descriptor)))
             }
-            if sources[3].revents != 0, sources[3].fd >= 0 {
-                report(.dialsHeld(HeldDialReader.next(sources[3].fd)))
-            }
-            if sources[4].revents != 0, sources[4].fd >= 0 {
-                report(.packetsHeld(HeldDialReader.next(sources[4].fd)))
+            if sources[4].isReady, sources[4].descriptor >= 0 {
+                report(.packetsHeld(HeldDialReader.next(sources[4].descriptor)))
             }
             guard let place else { continue }
-            sources[1].fd = stock.requests(place)
-            if sources[1].revents != 0 { stock.drainRequests(place) }
+            sources[1].descriptor = stock.requests(place)
+            if sources[1].isReady { stock.drainRequests(place) }
             stock.refill(place)
         }
     }
@@ -123,17 +114,14 @@ final class NamespaceThread: Sendable {
         guard enter(place, namespace) else { return }
         let refusals = RefusalReader(range)
         if refusals.isOpen { report(.seesRefusedDials) }
-        var sources = [
-            pollfd(fd: stock.requests(place), events: Int16(POLLIN), revents: 0),
-            pollfd(fd: refusals.socket, events: Int16(POLLIN), revents: 0),
-        ]
+        var sources = [stock.requests(place), refusals.socket].map(Poll.Source.input)
         while true {
             stock.refill(place)
-            guard poll(&sources, nfds_t(sources.count), -1) >= 0 || errno == EINTR else {
+            guard Poll.wait(for: &sources) != .failed else {
                 return report(.failed("\(SystemError("poll"))"))
             }
-            if sources[0].revents != 0 { stock.drainRequests(place) }
-            if sources[1].revents != 0 { report(.dialsRefused(refusals.next())) }
+            if sources[0].isReady { stock.drainRequests(place) }
+            if sources[1].isReady { report(.dialsRefused(refusals.next())) }
         }
     }
 
@@ -149,7 +137,7 @@ final class NamespaceThread: Sendable {
     }
 
     /// False when nothing more will come.
-    private func receive(_ place: inout SocketKind.Place?, _ sources: inout [pollfd]) -> Bool {
+    private func receive(_ place: inout SocketKind.Place?, _ sources: inout [Poll.Source]) -> Bool {
         var descriptors = [Int32](repeating: -1, count: 4)
         var count = 0
         var sender: pid_t = 0
@@ -172,8 +160,8 @@ final class NamespaceThread: Sendable {
                 place = try adopt(Array(descriptors.prefix(count)), network)
                 tap = network.hasTAP ? descriptors[count - 1] : nil
             case .published, .kept, .port: tap = count == 1 ? descriptors[0] : nil
-            case .dials: sources[3].fd = count == 1 ? descriptors[0] : -1
-            case .packets: sources[4].fd = count == 1 ? descriptors[0] : -1
+            case .dials: sources[3].descriptor = count == 1 ? descriptors[0] : -1
+            case .packets: sources[4].descriptor = count == 1 ? descriptors[0] : -1
             default: for descriptor in descriptors.prefix(count) { close(descriptor) }
             }
             report(.message(message, tap: tap))
@@ -218,16 +206,15 @@ private enum SocketMaker {
             guard descriptor >= 0 else { throw SystemError("socket(\(kind.use))") }
             return descriptor
         }
-        let (type, number) =
+        let type: Socket.Kind =
             switch kind.use {
-            case .streams, .marked, .diagnosis, .packets: (SOCK_STREAM, 0)
-            case .datagrams: (SOCK_DGRAM, 0)
-            case .errors: (SOCK_RAW, kind.isIPv6 ? IPPROTO_ICMPV6 : IPPROTO_ICMP)
+            case .streams, .marked, .diagnosis, .packets: .stream
+            case .datagrams: .datagrams
+            case .errors: .raw(protocol: kind.isIPv6 ? IPPROTO_ICMPV6 : IPPROTO_ICMP)
             }
-        let flags = Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue)
-        let descriptor = socket(
-            kind.isIPv6 ? AF_INET6 : AF_INET, Int32(type.rawValue) | flags, Int32(number))
-        guard descriptor >= 0 else { throw SystemError("socket(\(kind.place), \(kind.use))") }
+        guard let descriptor = Socket.make(kind.isIPv6 ? AF_INET6 : AF_INET, type, isBlocking: false) else {
+            throw SystemError("socket(\(kind.place), \(kind.use))")
+        }
         prepare(descriptor, kind)
         return descriptor
     }
@@ -238,40 +225,30 @@ private enum SocketMaker {
         switch kind.use {
         case .streams, .marked:
             if kind.use == .marked {
-                SocketOption.set(descriptor, Int32(IPPROTO_IP), SocketOption.transparent)
+                Socket.set(.transparent, on: descriptor)
             }
-            SocketOption.set(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY)
+            Socket.set(.noDelay, on: descriptor)
             // A delivery may come from a port whose last connection is in TIME_WAIT.
-            SocketOption.set(descriptor, SOL_SOCKET, SO_REUSEADDR)
+            Socket.set(.reuseAddress, on: descriptor)
             // Or from a port on which its caller listens, too, so that there is a listener for it here.
-            if kind.use == .streams { SocketOption.set(descriptor, SOL_SOCKET, SO_REUSEPORT) }
-            SocketOption.set(descriptor, Int32(IPPROTO_IP), SocketOption.bindAddressNoPort)
+            if kind.use == .streams { Socket.set(.general(SO_REUSEPORT), on: descriptor) }
+            Socket.set(.bindAddressNoPort, on: descriptor)
             // Urgent data would else be taken out of the stream, and never read.
-            SocketOption.set(descriptor, SOL_SOCKET, SO_OOBINLINE)
+            Socket.set(.general(SO_OOBINLINE), on: descriptor)
         case .datagrams, .errors, .diagnosis, .packets: break
         }
         // An address that a local route makes ours isn't one of a device, and couldn't be bound else.
-        if kind.isIPv6 { SocketOption.set(descriptor, Int32(IPPROTO_IPV6), SocketOption.ipv6FreeBind) }
+        if kind.isIPv6 { Socket.set(.ipv6FreeBind, on: descriptor) }
     }
 }
 
 /// Constants of <linux/in.h> and <linux/in6.h> that glibc's module map leaves out.
-enum SocketOption {
-    static let bindAddressNoPort: Int32 = 24
-    static let ipv6FreeBind: Int32 = 78
-    static let receiveErrors: Int32 = 11
-    static let ipv6ReceiveErrors: Int32 = 25
-    /// MSG_ERRQUEUE
-    static let errorQueue: Int32 = 0x2000
-    static let transparent: Int32 = 19
-
-    /// - Returns: 0, or an errno.
-    @discardableResult
-    static func set(_ descriptor: Int32, _ level: Int32, _ option: Int32, _ isOn: Bool = true) -> Int32 {
-        var value: Int32 = isOn ? 1 : 0
-        return setsockopt(descriptor, level, option, &value, socklen_t(MemoryLayout<Int32>.size)) == 0
-            ? 0 : errno
-    }
+extension Socket.Option {
+    static var bindAddressNoPort: Self { .ip(24) }
+    static var ipv6FreeBind: Self { .ipv6(78) }
+    static var receiveErrors: Self { .ip(11) }
+    static var ipv6ReceiveErrors: Self { .ipv6(25) }
+    static var transparent: Self { .ip(19) }
 }
 
 /// The blank sockets, shared by the thread that makes them and the event loop that takes them.
@@ -294,12 +271,7 @@ private final class SocketStock: @unchecked Sendable {
         let ringing: Int32
 
         init() {
-            var ends: [Int32] = [-1, -1]
-            let type =
-                Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue)
-            socketpair(AF_UNIX, type, 0, &ends)
-            hearing = ends[0]
-            ringing = ends[1]
+            (hearing, ringing) = Socket.pair(isBlocking: false) ?? (-1, -1)
         }
     }
 

@@ -43,8 +43,8 @@ final class DatagramListener: ChannelInboundHandler {
         let kind = SocketKind(place: .mesh, use: .datagrams, isIPv6: endpoint.address.isV6)
         let socket = try sockets.take(kind)
         // The peer may send from this very port (`CallerPorts`).
-        SocketOption.set(socket, SOL_SOCKET, SO_REUSEADDR)
-        let code = RawSocket.bind(socket, to: endpoint)
+        Socket.set(.reuseAddress, on: socket)
+        let code = Socket.bind(socket, to: endpoint)
         guard code == 0 else {
             Glibc.close(socket)
             throw SystemError("bind(\(endpoint), udp)", code: code)

@@ -76,7 +76,7 @@ private final class Listener: SocketUser {
     func ready(_ events: UInt32) {
         for _ in 0..<Listener.batch {
             guard isOpen else { return }
-            guard let (connection, source) = RawSocket.accept(from: socket) else {
+            guard let (connection, source) = Socket.accept(from: socket) else {
                 if errno != EAGAIN { rest() }
                 return
             }

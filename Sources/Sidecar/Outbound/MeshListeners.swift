@@ -36,8 +36,8 @@ final class MeshListeners {
             socket = known
         } else {
             socket = try sockets.take(SocketKind(place: .mesh, use: use, isIPv6: endpoint.address.isV6))
-            var code = RawSocket.bind(socket, to: endpoint)
-            if code == 0, use == .streams, listen(socket, MeshListeners.backlog) != 0 { code = errno }
+            var code = Socket.bind(socket, to: endpoint)
+            if code == 0, use == .streams { code = Socket.listen(socket, backlog: MeshListeners.backlog) }
             guard code == 0 else {
                 Glibc.close(socket)
                 throw SystemError("listen(\(endpoint))", code: code)

@@ -1,8 +1,8 @@
 // ICMP "port unreachable" (RFC 792, RFC 4443), for a datagram that a peer's workload refused.
 
-import CLinuxShims
 import Glibc
 import SidecarProtocol
+import SystemIO
 import Transport
 
 /// The message that the kernel of `source`'s side takes for an answer to a datagram of its own.
@@ -40,9 +40,7 @@ struct PortUnreachable {
     func send(on socket: Int32) {
         let message = encoded()
         let receiver = Endpoint(source.address, 0)
-        _ = receiver.withSocketAddress { address, size in
-            sendto(socket, message, message.count, Int32(MSG_DONTWAIT), address, size)
-        }
+        Socket.sendDatagram(message, by: socket, to: receiver)
     }
 
     /// The Internet checksum (RFC 1071) over an even number of bytes.

@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 extension PortProxy {
@@ -16,7 +17,7 @@ extension PortProxy {
         case .greeting: return greet(connection)
         case .connecting:
             guard descriptor == connection.pointee.workload else { return }
-            if RawSocket.failure(of: descriptor) != 0 {
+            if Socket.failure(of: descriptor) != 0 {
                 byDescriptor[Int(descriptor)] = nil
                 close(descriptor)
                 connection.pointee.workload = -1

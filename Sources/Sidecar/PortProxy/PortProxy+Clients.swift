@@ -13,14 +13,14 @@ extension PortProxy {
     func accept(_ index: Int) {
         for _ in 0..<64 {
             guard hasRoom(index) else { return stopAccepting(index) }
-            guard let (socket, peer) = RawSocket.accept(from: listeners[index].descriptor) else {
+            guard let (socket, peer) = Socket.accept(from: listeners[index].descriptor) else {
                 if errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM {
                     usleep(10_000)
                 }
                 return
             }
             guard let entry = listeners[index].entry, Int(socket) < descriptorsMaximum else {
-                RawSocket.abort(socket)
+                Socket.abort(socket)
                 continue
             }
             // A client of a unix socket has no address.
@@ -110,7 +110,7 @@ extension PortProxy {
     /// What the program is told of its client; empty for nothing.
     private func header(of connection: UnsafeMutablePointer<PortProxyConnection>) -> [UInt8] {
         guard let kind = line(of: connection)?.header, kind != .none else { return [] }
-        let server = RawSocket.localEndpoint(of: connection.pointee.client) ?? connection.pointee.source
+        let server = Socket.localEndpoint(of: connection.pointee.client) ?? connection.pointee.source
         return ProxyProtocol.header(kind, from: connection.pointee.source, to: server)
     }
 
@@ -160,11 +160,11 @@ extension PortProxy {
             close(socket)
             return EMFILE
         }
-        var code = RawSocket.bind(socket, to: way.source)
-        if code == EADDRINUSE { code = RawSocket.bind(socket, to: Endpoint(way.source.address, 0)) }
+        var code = Socket.bind(socket, to: way.source)
+        if code == EADDRINUSE { code = Socket.bind(socket, to: Endpoint(way.source.address, 0)) }
         if code == 0 {
-            code = RawSocket.connect(socket, to: way.destination)
-            if code == EINPROGRESS { code = RawSocket.connect(socket, to: way.destination) }
+            code = Socket.connect(socket, to: way.destination)
+            if code == EINPROGRESS { code = Socket.connect(socket, to: way.destination) }
         }
         guard [0, EISCONN, EINPROGRESS, EALREADY].contains(code) else {
             close(socket)

@@ -27,7 +27,7 @@ import Transport
 
 /// `@unchecked Sendable`: what is shared is under `lock` or atomic; everything else belongs to the thread.
 final class PortProxy: @unchecked Sendable {
-    struct Socket {
+    struct Listener {
         var descriptor: Int32
         var isStream: Bool
         var isOpen = false
@@ -59,7 +59,7 @@ final class PortProxy: @unchecked Sendable {
     let servesSites: Bool
     var rules = PortProxyRules()
     private var seenEpoch: UInt64 = 0
-    var listeners: [Socket] = []
+    var listeners: [Listener] = []
     /// The listeners are the next sidecar's.
     private var hasStopped = false
     let standIns: SharedStandIns
@@ -247,7 +247,7 @@ final class PortProxy: @unchecked Sendable {
                 listeners[index].entry = entry
             } else {
                 let isStream = rules.entries[entry].publication.port.protocol == .tcp
-                let listener = Socket(descriptor: socket, isStream: isStream, entry: entry)
+                let listener = Listener(descriptor: socket, isStream: isStream, entry: entry)
                 if let free = listeners.firstIndex(where: { $0.descriptor < 0 }) {
                     listeners[free] = listener
                 } else {
@@ -271,7 +271,7 @@ final class PortProxy: @unchecked Sendable {
         guard socket.isOpen != isWanted, !hasStopped else { return }
         listeners[index].isOpen = isWanted
         listeners[index].isFull = false
-        if socket.isStream, isWanted { Glibc.listen(socket.descriptor, 4_096) }
+        if socket.isStream, isWanted { _ = Socket.listen(socket.descriptor, backlog: 4_096) }
         if isWanted {
             _ = mesh_epoll_want(epoll, socket.descriptor, UInt32(MESH_READY_IN), 0)
         } else {
@@ -324,7 +324,7 @@ final class PortProxy: @unchecked Sendable {
     func drop(_ connection: UnsafeMutablePointer<PortProxyConnection>, isReset: Bool) {
         for socket in [connection.pointee.client, connection.pointee.workload] where socket >= 0 {
             byDescriptor[Int(socket)] = nil
-            if isReset { RawSocket.abort(socket) } else { close(socket) }
+            if isReset { Socket.abort(socket) } else { close(socket) }
         }
         connection.pointee.toClient.clear()
         connection.pointee.toWorkload.clear()

@@ -144,10 +144,10 @@ final class PortProxyDatagrams {
         var kind = way.kind
         kind.use = .datagrams
         guard let socket = try? door.sockets.take(kind) else { return }
-        if RawSocket.bind(socket, to: way.source) != 0 {
-            _ = RawSocket.bind(socket, to: Endpoint(way.source.address, 0))
+        if Socket.bind(socket, to: way.source) != 0 {
+            _ = Socket.bind(socket, to: Endpoint(way.source.address, 0))
         }
-        guard RawSocket.connect(socket, to: way.destination) == 0 else {
+        guard Socket.connect(socket, to: way.destination) == 0 else {
             Glibc.close(socket)
             return
         }

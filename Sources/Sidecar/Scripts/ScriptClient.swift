@@ -1,6 +1,5 @@
 // Scripts of the workload's state, run by a process of their own.
 
-import CLinuxShims
 import Glibc
 import Primitives
 import ReplicatedState
@@ -175,20 +174,15 @@ final class ScriptClient: ScriptEngine {
         deadline = MonotonicTime.current() + patience
         if channel >= 0, isClosed { end() }
         guard channel < 0 else { return }
-        var ends: [Int32] = [-1, -1]
-        let kind = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue)
-        guard socketpair(AF_UNIX, kind, 0, &ends) == 0 else { throw Failure(SystemError("socketpair")) }
-        defer { close(ends[1]) }
+        guard let ends = Socket.pair(isBlocking: true) else { throw Failure(SystemError("socketpair")) }
+        defer { close(ends.1) }
         // A call that waits is looked after again and again.
-        var patience = timeval(tv_sec: 0, tv_usec: 100_000)
-        for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
-            setsockopt(ends[0], SOL_SOCKET, option, &patience, socklen_t(MemoryLayout<timeval>.size))
-        }
-        do throws(SystemError) { try starter.startScripts(channel: ends[1]) } catch {
-            close(ends[0])
+        Socket.setTimeouts(milliseconds: 100, on: ends.0)
+        do throws(SystemError) { try starter.startScripts(channel: ends.1) } catch {
+            close(ends.0)
             throw Failure(error)
         }
-        channel = ends[0]
+        channel = ends.0
     }
 
     /// The process has ended since the last script. Between scripts it has nothing to say either.

@@ -17,6 +17,7 @@ import Glibc
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 final class FlowSocket: WorkloadFlow, SocketUser {
@@ -120,7 +121,7 @@ final class FlowSocket: WorkloadFlow, SocketUser {
         if events & SocketEvents.ended != 0 { hasEnd = true }
         // Who can't read now, or has read all, wouldn't find it.
         if events & SocketEvents.failed != 0, !isLinkReady || workloadEnded,
-            RawSocket.failure(of: socket) != 0
+            Socket.failure(of: socket) != 0
         {
             return fail()
         }
@@ -260,7 +261,7 @@ final class FlowSocket: WorkloadFlow, SocketUser {
             return closeAfterReset()
         }
         events.forget(socket)
-        RawSocket.abort(socket)
+        Socket.abort(socket)
         socket = -1
     }
 

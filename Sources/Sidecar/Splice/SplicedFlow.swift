@@ -15,6 +15,7 @@ import Glibc
 import NIOCore
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Transport
 
 final class SplicedFlow: WorkloadFlow {
@@ -79,7 +80,7 @@ final class SplicedFlow: WorkloadFlow {
         if happened & SocketEvents.ended != 0 { from.hasEnd = true }
         // Who can't read now, or has read all, wouldn't find it.
         if happened & SocketEvents.failed != 0, !to.unsent.isEmpty || from.hasEnded,
-            RawSocket.failure(of: from.descriptor) != 0
+            Socket.failure(of: from.descriptor) != 0
         {
             return fail(from)
         }
@@ -147,7 +148,7 @@ final class SplicedFlow: WorkloadFlow {
         if end === caller, isResetBySidecar(end.descriptor) {
             isAwaitingReason = true
             for end in [caller, callee] { forget(end) }
-            RawSocket.abort(callee.descriptor)
+            Socket.abort(callee.descriptor)
             callee.descriptor = -1
             return
         }
@@ -155,9 +156,7 @@ final class SplicedFlow: WorkloadFlow {
     }
 
     private func isResetBySidecar(_ descriptor: Int32) -> Bool {
-        var mark = linger()
-        var size = socklen_t(MemoryLayout<linger>.size)
-        return getsockopt(descriptor, SOL_SOCKET, SO_LINGER, &mark, &size) == 0 && mark.l_onoff != 0
+        Socket.isAborted(descriptor)
     }
 
     private func end(_ reason: CloseReason) {
@@ -180,7 +179,7 @@ final class SplicedFlow: WorkloadFlow {
             forget(end)
             guard end.descriptor >= 0 else { continue }
             // The caller's is reset once its own sidecar closes it, too; by the kernel, should that one be gone.
-            if reason == .finished { close(end.descriptor) } else { RawSocket.abort(end.descriptor) }
+            if reason == .finished { close(end.descriptor) } else { Socket.abort(end.descriptor) }
             end.descriptor = -1
         }
     }
@@ -223,8 +222,8 @@ private final class SplicedSocket: SocketUser {
 
     /// Whether its program has ended its half in order. `hasEnd` may also stand for a reset, or for an earlier socket's end.
     var hasShutDown: Bool {
-        var source = pollfd(fd: descriptor, events: Int16(SocketEvents.ended), revents: 0)
-        return poll(&source, 1, 0) == 1 && source.revents & Int16(POLLERR) == 0
+        let events = Poll.events(of: Poll.Source(descriptor, events: Int32(SocketEvents.ended)))
+        return events != 0 && events & POLLERR == 0
     }
 
     func ready(_ events: UInt32) { flow.ready(self, events) }

@@ -10,6 +10,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 /// One thread may send while another receives.
 final class StateChannel {
@@ -37,8 +38,7 @@ final class StateChannel {
     /// - Parameter descriptor: belongs to the channel from here on.
     init(descriptor: Int32) {
         self.descriptor = descriptor
-        var size: Int32 = 1 << 20
-        setsockopt(descriptor, SOL_SOCKET, SO_SNDBUF, &size, socklen_t(MemoryLayout<Int32>.size))
+        Socket.set(.sendBuffer, to: 1 << 20, on: descriptor)
         _ = fcntl(descriptor, F_SETFL, O_RDWR | O_NONBLOCK)
     }
 
@@ -83,10 +83,10 @@ final class StateChannel {
 
     /// Waits for bits of POLL…; -1 milliseconds are for ever. False: the time has passed.
     func wait(for events: Int32, milliseconds: Int32 = -1) -> Bool {
-        var polled = pollfd(fd: descriptor, events: Int16(events), revents: 0)
         while true {
-            let count = poll(&polled, 1, milliseconds)
-            if count >= 0 || errno != EINTR { return count != 0 }
+            let outcome = Poll.wait(
+                for: Poll.Source(descriptor, events: events), milliseconds: Int(milliseconds))
+            if outcome != .interrupted { return outcome != .timedOut }
         }
     }
 

@@ -263,8 +263,8 @@ final class StateLoop: @unchecked Sendable {
     }
 
     private func awaitPost(_ patience: Int32) {
-        var waking = [pipe.0, sidecar].map { pollfd(fd: $0, events: Int16(POLLIN), revents: 0) }
-        poll(&waking, 2, StateLoop.atMost(StateLoop.readingLaterMaximum, patience))
+        var waking = [pipe.0, sidecar].map(Poll.Source.input)
+        Poll.wait(for: &waking, milliseconds: Int(StateLoop.atMost(StateLoop.readingLaterMaximum, patience)))
     }
 
     private func handle(_ readiness: mesh_readiness) {
@@ -285,9 +285,8 @@ final class StateLoop: @unchecked Sendable {
     }
 
     private func accept(_ listener: Int32) {
-        while let (socket, source) = RawSocket.accept(from: listener) {
-            var on: Int32 = 1
-            setsockopt(socket, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
+        while let (socket, source) = Socket.accept(from: listener) {
+            Socket.set(.noDelay, on: socket)
             adopt(socket, from: source?.description ?? "")
         }
     }

@@ -11,7 +11,6 @@
 //   A launcher of release 0.1.0 knows no such process, and closes the channel without a receipt. Under it the same code
 //   runs on threads of the sidecar, until the program is started anew.
 
-import CLinuxShims
 import Glibc
 import NIOCore
 import Primitives
@@ -76,13 +75,12 @@ final class StateService: SocketUser, TurnUser {
 
     /// The process loads itself while the sidecar fetches its certificate.
     func start() {
-        var ends: [Int32] = [-1, -1]
-        guard socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0, &ends) == 0 else {
+        guard let ends = Socket.pair(isBlocking: true) else {
             return ended("\(SystemError("socketpair"))")
         }
-        let channel = StateChannel(descriptor: ends[0])
-        let theirs = StateChannel(descriptor: ends[1])
-        guard sockets.watchAll(SocketEvents.input, of: ends[0], for: self) else {
+        let channel = StateChannel(descriptor: ends.0)
+        let theirs = StateChannel(descriptor: ends.1)
+        guard sockets.watchAll(SocketEvents.input, of: ends.0, for: self) else {
             return ended("\(SystemError("epoll_ctl"))")
         }
         (self.channel, startedAt) = (channel, .now())

@@ -1,4 +1,3 @@
-import CLinuxShims
 import CSlirp
 import Glibc
 import Primitives
@@ -139,22 +138,19 @@ final class SlirpStack {
     /// libslirp's window is 64 KiB: with a small buffer behind it, a slow reader closes it below one
     /// segment, and the workload's kernel waits for its persist timer.
     private static func raiseSendBuffer(_ descriptor: Int32) {
-        var size: Int32 = 1 << 20
-        setsockopt(descriptor, SOL_SOCKET, SO_SNDBUF, &size, socklen_t(MemoryLayout<Int32>.size))
+        Socket.set(.sendBuffer, to: 1 << 20, on: descriptor)
     }
 
     /// libslirp answers the workload's keepalive probes itself, so that a program which relies on them would
     /// never hear that a host outside is gone. The socket probes in its place. Other sockets refuse the first option.
     private static func watchOtherEnd(_ descriptor: Int32) {
-        let size = socklen_t(MemoryLayout<Int32>.size)
         for (option, limit) in [
             (TCP_KEEPIDLE, Limits.keepaliveIdleSeconds), (TCP_KEEPINTVL, Limits.keepaliveIntervalSeconds),
             (TCP_KEEPCNT, Limits.keepaliveProbesMaximum),
         ] {
-            var value = limit
-            guard setsockopt(descriptor, Int32(IPPROTO_TCP), option, &value, size) == 0 else { return }
+            guard Socket.set(.tcp(option), to: limit, on: descriptor) else { return }
         }
-        SocketOption.set(descriptor, SOL_SOCKET, SO_KEEPALIVE)
+        Socket.set(.general(SO_KEEPALIVE), on: descriptor)
     }
 }
 

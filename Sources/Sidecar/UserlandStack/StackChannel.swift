@@ -2,6 +2,7 @@ import CLinuxShims
 import Glibc
 import Primitives
 import SidecarProtocol
+import SystemIO
 
 /// One end of the socket between sidecar and userland stack: non-blocking, one message a packet, with a
 /// bounded queue for what the socket doesn't take at once.
@@ -27,8 +28,7 @@ struct StackChannel {
         self.descriptor = descriptor
         buffer = Array(repeating: 0, count: Limits.stackMessageBytesMaximum)
         // A datagram of the largest size must fit, with what the kernel adds; the default may be less.
-        var size: Int32 = 1 << 20
-        setsockopt(descriptor, SOL_SOCKET, SO_SNDBUF, &size, socklen_t(MemoryLayout<Int32>.size))
+        Socket.set(.sendBuffer, to: 1 << 20, on: descriptor)
     }
 
     var isBlocked: Bool { !queue.isEmpty }

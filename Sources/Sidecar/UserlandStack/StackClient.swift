@@ -335,14 +335,12 @@ package final class StackClient {
 
     /// - Returns: the sidecar's end of the new process's channel.
     private static func start(_ starter: any StackStarter) throws(SystemError) -> Int32 {
-        var ends: [Int32] = [-1, -1]
-        let kind = Int32(SOCK_SEQPACKET.rawValue | SOCK_NONBLOCK.rawValue | SOCK_CLOEXEC.rawValue)
-        guard socketpair(AF_UNIX, kind, 0, &ends) == 0 else { throw SystemError("socketpair") }
-        defer { close(ends[1]) }
-        do { try starter.startStack(channel: ends[1]) } catch {
-            close(ends[0])
+        guard let ends = Socket.pair(.packets, isBlocking: false) else { throw SystemError("socketpair") }
+        defer { close(ends.1) }
+        do { try starter.startStack(channel: ends.1) } catch {
+            close(ends.0)
             throw error
         }
-        return ends[0]
+        return ends.0
     }
 }

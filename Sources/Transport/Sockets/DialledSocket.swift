@@ -18,13 +18,11 @@ package final class DialledSocket: SocketUser {
         to endpoint: Endpoint, atMost span: TimeAmount, _ events: SocketEvents,
         finished: @escaping (Outcome) -> Void
     ) {
-        let flags = Int32(SOCK_CLOEXEC.rawValue) | Int32(SOCK_NONBLOCK.rawValue)
-        let family = endpoint.address.isIPv4 ? AF_INET : AF_INET6
-        let descriptor = socket(family, Int32(SOCK_STREAM.rawValue) | flags, 0)
+        let descriptor = Socket.make(endpoint.socketFamily, isBlocking: false) ?? -1
         var failure = descriptor < 0 ? SystemError("socket") : nil
         let dialled = DialledSocket(descriptor, events, finished)
         if failure == nil {
-            let code = RawSocket.connect(descriptor, to: endpoint)
+            let code = Socket.connect(descriptor, to: endpoint)
             if code != 0, code != EINPROGRESS { failure = SystemError("connect", code: code) }
         }
         if failure == nil, !events.watchAll(SocketEvents.output, of: descriptor, for: dialled) {
@@ -45,9 +43,9 @@ package final class DialledSocket: SocketUser {
     }
 
     package func ready(_ events: UInt32) {
-        let code = RawSocket.failure(of: descriptor)
+        let code = Socket.failure(of: descriptor)
         // It was about the socket that had this number before.
-        if code == 0, RawSocket.peerEndpoint(of: descriptor) == nil { return }
+        if code == 0, Socket.peerEndpoint(of: descriptor) == nil { return }
         finish(code == 0 ? .success(descriptor) : .failure(SystemError("connect", code: code)))
     }
 

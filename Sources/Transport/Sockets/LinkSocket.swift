@@ -46,13 +46,15 @@ final class LinkSocket: SocketUser {
         self.descriptor = descriptor
         self.events = events
         self.user = user
-        isLocal = RawSocket.isUnix(descriptor)
+        isLocal = Socket.value(.general(SO_DOMAIN), of: descriptor) == AF_UNIX
         guard !isLocal else { return }
-        setOption(IPPROTO_TCP, TCP_NODELAY, 1)
-        setOption(IPPROTO_TCP, LinkSocket.notSentLowWater, 128 << 10)
+        // A connection works without each of these options.
+        Socket.set(.noDelay, on: descriptor)
+        Socket.set(.tcp(LinkSocket.notSentLowWater), to: 128 << 10, on: descriptor)
         // Of Linux 6.15. Without it TCP doubles its waits up to 120 s.
-        setOption(
-            IPPROTO_TCP, LinkSocket.retransmissionMaximum, Int32(Limits.retransmissionSpan.milliseconds))
+        Socket.set(
+            .tcp(LinkSocket.retransmissionMaximum), to: Int32(Limits.retransmissionSpan.milliseconds),
+            on: descriptor)
     }
 
     deinit {
@@ -64,12 +66,6 @@ final class LinkSocket: SocketUser {
     private static let notSentLowWater: Int32 = 25
     static let retransmissionMaximum: Int32 = 44
 
-    /// A connection works without each of them.
-    private func setOption(_ level: Int, _ name: Int32, _ value: Int32) {
-        var value = value
-        setsockopt(descriptor, Int32(level), name, &value, socklen_t(MemoryLayout<Int32>.size))
-    }
-
     /// Hears of the socket from now on.
     func begin() {
         if !events.watchAll(SocketEvents.input, of: descriptor, for: self) {
@@ -77,7 +73,7 @@ final class LinkSocket: SocketUser {
         }
     }
 
-    var remoteEndpoint: Endpoint? { descriptor < 0 ? nil : RawSocket.peerEndpoint(of: descriptor) }
+    var remoteEndpoint: Endpoint? { descriptor < 0 ? nil : Socket.peerEndpoint(of: descriptor) }
 
     func ready(_ events: UInt32) {
         guard descriptor >= 0 else { return }

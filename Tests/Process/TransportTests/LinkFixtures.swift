@@ -116,7 +116,7 @@ private final class LinkListener: SocketUser {
     init(_ socket: Int32) { self.socket = socket }
 
     func ready(_ events: UInt32) {
-        while let (connection, _) = RawSocket.accept(from: socket) { accepted(connection) }
+        while let (connection, _) = Socket.accept(from: socket) { accepted(connection) }
     }
 }
 
@@ -151,9 +151,9 @@ final class LinkPair: @unchecked Sendable {
         defer { unlink(path) }
         let (socket, address) =
             isLocal
-            ? (try RawSocket.listenUnix(at: path, backlog: 1), Endpoint(IPAddress(v4: 0x7F00_0001), 1))
-            : try RawSocket.listen(at: Endpoint(IPAddress(v4: 0x7F00_0001), 0))
-        let local = isLocal ? RawSocket.connectUnix(to: path, isPatient: false) : nil
+            ? (try Socket.listenUnix(at: path, backlog: 1), Endpoint(IPAddress(v4: 0x7F00_0001), 1))
+            : try Socket.listenTCP(at: Endpoint(IPAddress(v4: 0x7F00_0001), 0))
+        let local = isLocal ? Socket.connected(to: path, isBlocking: false) : nil
         self.address = address
         listener = LinkListener(socket)
         let target = DialTarget(

@@ -23,7 +23,7 @@ struct ImportTests {
         ("Sources/SidecarProtocol/Crypto/", ["Primitives", "CSodium", "CCrypto"]),
         ("Sources/SidecarProtocol/", ["Overlay", "Primitives"]),
         ("Sources/ReplicatedState/", ["Primitives"]),
-        ("Sources/SystemIO/", ["Glibc", "CLinuxShims", "Primitives"]),
+        ("Sources/SystemIO/", ["Glibc", "CLinuxShims", "Primitives", "SidecarProtocol"]),
         ("Sources/Transport/", nio.union(protocols)),
         ("Sources/StateFiles/", system.union(["ReplicatedState"])),
         (

@@ -1,6 +1,7 @@
 import Glibc
 import SidecarProtocol
 import Synchronization
+import SystemIO
 import Testing
 import Transport
 
@@ -25,9 +26,9 @@ struct PeerAcceptorTests {
 
     init() throws {
         let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_NONBLOCK.rawValue), 0)
-        try #require(RawSocket.bind(listener, to: Endpoint(IPAddress(v4: 0x7F00_0001), 0)) == 0)
+        try #require(Socket.bind(listener, to: Endpoint(IPAddress(v4: 0x7F00_0001), 0)) == 0)
         try #require(listen(listener, 64) == 0)
-        port = try #require(RawSocket.localEndpoint(of: listener)).port
+        port = try #require(Socket.localEndpoint(of: listener)).port
         var capacity = HandshakeCapacity()
         (capacity.silent, capacity.greeted) = (2, 3)
         acceptor = PeerAcceptor([listener], capacity: capacity) { [admitted] socket in
@@ -48,7 +49,7 @@ struct PeerAcceptorTests {
 
     private func connected(sending bytes: [UInt8] = []) throws -> Int32 {
         let connection = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        try #require(RawSocket.connect(connection, to: Endpoint(IPAddress(v4: 0x7F00_0001), port)) == 0)
+        try #require(Socket.connect(connection, to: Endpoint(IPAddress(v4: 0x7F00_0001), port)) == 0)
         try #require(send(connection, bytes, bytes.count, Int32(MSG_NOSIGNAL)) == bytes.count)
         return connection
     }
@@ -140,7 +141,7 @@ struct PeerAcceptorTests {
             var pair: [Int32] = [-1, -1]
             try #require(socketpair(AF_UNIX, Int32(SOCK_STREAM.rawValue), 0, &pair) == 0)
             #expect(send(pair[1], bytes, bytes.count, 0) == bytes.count)
-            #expect(RawSocket.give(pair[0], over: ends[1]))
+            #expect(Socket.give(pair[0], over: ends[1]))
             close(pair[0])
             return pair[1]
         }

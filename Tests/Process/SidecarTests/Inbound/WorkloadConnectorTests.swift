@@ -1,8 +1,8 @@
-import CLinuxShims
 import Glibc
 import NIOCore
 import NIOPosix
 import SidecarProtocol
+import SystemIO
 import Testing
 import Transport
 
@@ -17,12 +17,12 @@ struct WorkloadConnectorTests {
         let server = try LoopbackServer()
         let caller = loopback(9, try LoopbackServer.freePort())
         let first = try #require(try await connect([(caller, server.endpoint)]).socket)
-        #expect(RawSocket.localEndpoint(of: first) == caller)
+        #expect(Socket.localEndpoint(of: first) == caller)
         // A second flow from the same port, as another instance of the caller may have it.
         let second = try #require(try await connect([(caller, server.endpoint)]).socket)
-        let local = try #require(RawSocket.localEndpoint(of: second))
+        let local = try #require(Socket.localEndpoint(of: second))
         #expect(local.address == caller.address && local.port != caller.port)
-        for socket in [first, second] { RawSocket.abort(socket) }
+        for socket in [first, second] { Socket.abort(socket) }
     }
 
     @Test("a refused route is followed by the next, and the last one's refusal is the answer")
@@ -31,7 +31,7 @@ struct WorkloadConnectorTests {
         let closed = loopback(1, try LoopbackServer.freePort())
         let from = loopback(8)
         let socket = try #require(try await connect([(from, closed), (from, server.endpoint)]).socket)
-        RawSocket.abort(socket)
+        Socket.abort(socket)
         let refused = try await connect([(from, closed), (from, closed)])
         #expect(refused.failure == .workloadRefused)
     }
@@ -43,10 +43,10 @@ struct WorkloadConnectorTests {
         let from = loopback(8)
         let rest = Asked()
         let first = try await connect([(from, server.endpoint)], rest: [(from, closed)], asked: rest)
-        RawSocket.abort(try #require(first.socket))
+        Socket.abort(try #require(first.socket))
         #expect(rest.count == 0)
         let second = try await connect([(from, closed)], rest: [(from, server.endpoint)], asked: rest)
-        RawSocket.abort(try #require(second.socket))
+        Socket.abort(try #require(second.socket))
         #expect(rest.count == 1)
         let refused = try await connect([(from, closed)], rest: [(from, closed)], asked: rest)
         #expect(refused.failure == .workloadRefused && rest.count == 2)
@@ -58,7 +58,7 @@ struct WorkloadConnectorTests {
         let outcome = try await connect([(loopback(8), late.endpoint)], patience: .distantFuture) {
             late.open()
         }
-        RawSocket.abort(try #require(outcome.socket))
+        Socket.abort(try #require(outcome.socket))
     }
 
     @Test("a backlog that is full is waited for")
@@ -67,7 +67,7 @@ struct WorkloadConnectorTests {
         // Linux takes one more than the backlog says.
         let first = try #require(try await connect([(loopback(8), server.endpoint)]).socket)
         let second = try await connect([(loopback(8), server.endpoint)]) { server.accept() }
-        for socket in [first, try #require(second.socket)] { RawSocket.abort(socket) }
+        for socket in [first, try #require(second.socket)] { Socket.abort(socket) }
     }
 
     // MARK: -
@@ -134,9 +134,9 @@ final class LoopbackServer: Sendable {
     /// - Parameter isOpen: else the port is taken, and refuses until `open`.
     init(backlog: Int32 = 16, isOpen: Bool = true) throws {
         socket = Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        try #require(RawSocket.bind(socket, to: Endpoint(IPAddress(v4: 0x7F00_0001), 0)) == 0)
+        try #require(Socket.bind(socket, to: Endpoint(IPAddress(v4: 0x7F00_0001), 0)) == 0)
         try #require(!isOpen || listen(socket, backlog) == 0)
-        endpoint = try #require(RawSocket.localEndpoint(of: socket))
+        endpoint = try #require(Socket.localEndpoint(of: socket))
     }
 
     deinit { close(socket) }

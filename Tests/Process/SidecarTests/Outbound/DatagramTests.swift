@@ -2,6 +2,7 @@ import Glibc
 import NIOCore
 import NIOPosix
 import SidecarProtocol
+import SystemIO
 import Testing
 import Transport
 
@@ -21,7 +22,7 @@ struct DatagramTests {
                 state.listener = listener
             }
             let workload = DatagramSocket(0x7F00_0001)
-            #expect(RawSocket.connect(workload.descriptor, to: virtual) == 0)
+            #expect(Socket.connect(workload.descriptor, to: virtual) == 0)
             workload.send("one")
             workload.send("two")
             #expect(await fixture.eventually { $0.began?.destination == virtual })
@@ -47,7 +48,7 @@ struct DatagramTests {
                 state.listener = listener
             }
             let workload = DatagramSocket(0x7F00_0001)
-            #expect(RawSocket.connect(workload.descriptor, to: virtual) == 0)
+            #expect(Socket.connect(workload.descriptor, to: virtual) == 0)
             workload.send("one")
             #expect(await fixture.eventually { $0.beganCount == 1 })
             try await fixture.run { $0.outbound?.receiveReset(.workloadRefused) }
@@ -68,13 +69,13 @@ struct DatagramTests {
                 state.listener = listener
             }
             let workload = DatagramSocket(0x7F00_0001)
-            #expect(RawSocket.connect(workload.descriptor, to: virtual) == 0)
+            #expect(Socket.connect(workload.descriptor, to: virtual) == 0)
             workload.send("one")
             #expect(await fixture.eventually { $0.beganCount == 1 })
             try await fixture.run { $0.outbound?.cut(.policy) }
             workload.send("two")
             let other = DatagramSocket(0x7F00_0002)
-            #expect(RawSocket.connect(other.descriptor, to: virtual) == 0)
+            #expect(Socket.connect(other.descriptor, to: virtual) == 0)
             other.send("three")
             // The other's datagram came after the one that was dropped.
             #expect(await fixture.eventually { $0.beganCount == 2 })
@@ -86,7 +87,7 @@ struct DatagramTests {
     func inboundRoutes() async throws {
         try await withFixture { fixture in
             let service = DatagramSocket(0x7F00_0001)
-            let port = try #require(RawSocket.localEndpoint(of: service.descriptor)).port
+            let port = try #require(Socket.localEndpoint(of: service.descriptor)).port
             let source = Endpoint(IPAddress(v4: 0x7F00_0041), 0)
             let nobody = Endpoint(IPAddress(v4: 0x7F00_0042), port)
             let somebody = Endpoint(IPAddress(v4: 0x7F00_0001), port)
@@ -144,8 +145,8 @@ struct DatagramTests {
         try await withFixture { fixture in
             let service = DatagramSocket(0x7F00_0001)
             let second = DatagramSocket(0x7F00_0001)
-            let asked = try #require(RawSocket.localEndpoint(of: service.descriptor))
-            let other = try #require(RawSocket.localEndpoint(of: second.descriptor))
+            let asked = try #require(Socket.localEndpoint(of: service.descriptor))
+            let other = try #require(Socket.localEndpoint(of: second.descriptor))
             let source = Endpoint(IPAddress(v4: 0x7F00_0044), try LoopbackServer.freePort())
             try await fixture.openInbound([(source, asked)])
             try await fixture.run { $0.receiveInbound("hello") }
@@ -289,7 +290,7 @@ final class DatagramSocket: Sendable {
         descriptor = socket(AF_INET, Int32(SOCK_DGRAM.rawValue), 0)
         var limit = timeval(tv_sec: 10, tv_usec: 0)
         setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
-        #expect(RawSocket.bind(descriptor, to: Endpoint(IPAddress(v4: address), 0)) == 0)
+        #expect(Socket.bind(descriptor, to: Endpoint(IPAddress(v4: address), 0)) == 0)
     }
 
     deinit { close(descriptor) }
@@ -301,7 +302,7 @@ final class DatagramSocket: Sendable {
 
     func send(_ text: String, to endpoint: Endpoint) {
         let bytes = Array(text.utf8)
-        let count = endpoint.withSocketAddress { sendto(descriptor, bytes, bytes.count, 0, $0, $1) }
+        let count = endpoint.withSocketAddress { Int32(sendto(descriptor, bytes, bytes.count, 0, $0, $1)) }
         #expect(count == bytes.count)
     }
 

@@ -5,6 +5,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Testing
 import Transport
 
@@ -136,10 +137,10 @@ final class WorkloadSocket: @unchecked Sendable {
         let listener = socket(AF_INET, type, 0)
         defer { Glibc.close(listener) }
         let loopback = Endpoint(IPAddress(v4: 0x7F00_0001), 0)
-        try #require(RawSocket.bind(listener, to: loopback) == 0 && listen(listener, 1) == 0)
-        let local = try #require(RawSocket.localEndpoint(of: listener))
+        try #require(Socket.bind(listener, to: loopback) == 0 && listen(listener, 1) == 0)
+        let local = try #require(Socket.localEndpoint(of: listener))
         let client = socket(AF_INET, type, 0)
-        try #require(RawSocket.connect(client, to: local) == 0)
+        try #require(Socket.connect(client, to: local) == 0)
         let server = accept(listener, nil, nil)
         try #require(server >= 0)
         return (server, client)
@@ -194,7 +195,7 @@ final class WorkloadSocket: @unchecked Sendable {
 
     func abort() {
         isClosed = true
-        RawSocket.abort(descriptor)
+        Socket.abort(descriptor)
     }
 
     func close() {

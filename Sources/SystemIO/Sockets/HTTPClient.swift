@@ -1,0 +1,93 @@
+// HTTP/1.1 for processes without an event loop: one request on each connection.
+
+import Glibc
+import Primitives
+
+package enum HTTPClient {
+    /// A request, and as much of its response as has arrived.
+    package struct Call {
+        package let socket: Int32
+        package private(set) var received: [UInt8] = []
+        /// Whether the server has closed the connection.
+        package private(set) var hasEnded = false
+        /// The errno, where the server didn't take the whole request.
+        package private(set) var sendFailure: Int32?
+        private var unsent: ArraySlice<UInt8>
+
+        /// - Parameter socket: is connected. The caller closes it, and may first read the rest of a long body from it.
+        package init(_ request: [UInt8], on socket: Int32) {
+            self.socket = socket
+            unsent = request[...]
+        }
+
+        fileprivate var source: Poll.Source {
+            Poll.Source(socket, events: unsent.isEmpty ? POLLIN : POLLIN | POLLOUT)
+        }
+
+        fileprivate mutating func proceed(_ buffer: inout [UInt8]) {
+            if !unsent.isEmpty { send() }
+            let count = recv(socket, &buffer, buffer.count, Int32(MSG_DONTWAIT))
+            if count > 0 {
+                received += buffer[..<count]
+            } else {
+                hasEnded = count == 0 || errno != EAGAIN && errno != EINTR
+            }
+        }
+
+        private mutating func send() {
+            let count = unsent.withUnsafeBytes {
+                Glibc.send(socket, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL) | Int32(MSG_DONTWAIT))
+            }
+            if count >= 0 {
+                unsent = unsent.dropFirst(count)
+            } else if errno != EAGAIN, errno != EINTR {
+                // A server may refuse early and close. Its response is still to be read.
+                sendFailure = errno
+                unsent = []
+            }
+        }
+    }
+
+    /// Makes all calls at once, so that a server that hangs hides no other, and all share one timeout.
+    ///
+    /// - Parameters:
+    ///   - calls: each goes on until its server closes, the time is over, or it has enough.
+    ///   - milliseconds: nil for no timeout.
+    ///   - isEnough: gets a call's bytes so far. It has to limit their number.
+    package static func run(_ calls: [Call], milliseconds: Int?, until isEnough: ([UInt8]) -> Bool) -> [Call]
+    {
+        let deadline = milliseconds.map { Poll.Deadline(milliseconds: $0) }
+        var calls = calls
+        var open = Array(calls.indices)
+        var buffer = [UInt8](repeating: 0, count: 65_536)
+        while !open.isEmpty, case let left = deadline?.millisecondsLeft ?? -1, left != 0 {
+            var sources = open.map { calls[$0].source }
+            guard Poll.wait(for: &sources, milliseconds: left) != .failed else { break }
+            open = zip(open, sources).compactMap { index, source in
+                guard source.isReady else { return index }
+                calls[index].proceed(&buffer)
+                return calls[index].hasEnded || isEnough(calls[index].received) ? nil : index
+            }
+        }
+        return calls
+    }
+
+    package static func call(
+        _ request: [UInt8], on socket: Int32, milliseconds: Int?, until isEnough: ([UInt8]) -> Bool
+    ) -> Call {
+        run([Call(request, on: socket)], milliseconds: milliseconds, until: isEnough)[0]
+    }
+}
+
+extension HTTPMessageHead {
+    /// Reads a request's head from a socket that blocks. Nil where the connection ends or times out first, or once more than
+    /// `limit` bytes have arrived without an empty line.
+    package static func read(from socket: Int32, atMost limit: Int) -> Parts? {
+        var bytes: [UInt8] = []
+        while bytes.count <= limit, let piece = Socket.receive(from: socket, atMost: 4_096), !piece.isEmpty {
+            bytes += piece
+            if let parts = split(bytes, searched: bytes.count - piece.count) { return parts }
+        }
+        return nil
+    }
+}

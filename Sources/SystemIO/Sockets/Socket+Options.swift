@@ -1,0 +1,116 @@
+// A socket's options, and the kernel's knowledge of its two ends.
+
+import CLinuxShims
+import Glibc
+import SidecarProtocol
+
+extension Socket {
+    package struct Option {
+        fileprivate let level: Int32
+        fileprivate let name: Int32
+
+        package static func general(_ name: Int32) -> Option { Option(level: SOL_SOCKET, name: name) }
+        package static func tcp(_ name: Int32) -> Option { Option(level: Int32(IPPROTO_TCP), name: name) }
+        package static func ip(_ name: Int32) -> Option { Option(level: Int32(IPPROTO_IP), name: name) }
+        package static func ipv6(_ name: Int32) -> Option { Option(level: Int32(IPPROTO_IPV6), name: name) }
+
+        package static var reuseAddress: Option { general(SO_REUSEADDR) }
+        package static var sendBuffer: Option { general(SO_SNDBUF) }
+        package static var noDelay: Option { tcp(TCP_NODELAY) }
+        /// IPV6_V6ONLY, which is outside glibc's module map.
+        package static var ipv6Only: Option { ipv6(26) }
+    }
+
+    @discardableResult
+    package static func set(_ option: Option, to value: Int32 = 1, on socket: Int32) -> Bool {
+        write(value, option, socket)
+    }
+
+    /// For an option whose value is a structure.
+    @discardableResult
+    package static func set(_ option: Option, bytes: [UInt8], on socket: Int32) -> Bool {
+        setsockopt(socket, option.level, option.name, bytes, socklen_t(bytes.count)) == 0
+    }
+
+    package static func value(_ option: Option, of socket: Int32) -> Int32? { read(Int32(0), option, socket) }
+
+    /// The errno that ended a connection, or the attempt to make it; 0 for none. The kernel reports it once.
+    package static func failure(of socket: Int32) -> Int32 { value(.general(SO_ERROR), of: socket) ?? errno }
+
+    // MARK: Timeouts of sockets that block
+
+    package static func setTimeouts(milliseconds: Int, on socket: Int32) {
+        setReceiveTimeout(milliseconds: milliseconds, on: socket)
+        setSendTimeout(milliseconds: milliseconds, on: socket)
+    }
+
+    package static func setReceiveTimeout(milliseconds: Int, on socket: Int32) {
+        _ = write(interval(milliseconds), .general(SO_RCVTIMEO), socket)
+    }
+
+    /// Also limits the time to connect.
+    package static func setSendTimeout(milliseconds: Int, on socket: Int32) {
+        _ = write(interval(milliseconds), .general(SO_SNDTIMEO), socket)
+    }
+
+    static func receiveTimeoutSeconds(of socket: Int32) -> Int {
+        read(timeval(), .general(SO_RCVTIMEO), socket)?.tv_sec ?? 0
+    }
+
+    private static func interval(_ milliseconds: Int) -> timeval {
+        timeval(tv_sec: milliseconds / 1_000, tv_usec: milliseconds % 1_000 * 1_000)
+    }
+
+    // MARK: Resets
+
+    /// Closes with a reset instead of a FIN.
+    package static func abort(_ socket: Int32) {
+        _ = write(linger(l_onoff: 1, l_linger: 0), .general(SO_LINGER), socket)
+        close(socket)
+    }
+
+    /// Whether another descriptor of the same socket was aborted.
+    package static func isAborted(_ socket: Int32) -> Bool {
+        (read(linger(), .general(SO_LINGER), socket)?.l_onoff ?? 0) != 0
+    }
+
+    // MARK: The two ends
+
+    /// Nil for a unix socket.
+    package static func localEndpoint(of socket: Int32) -> Endpoint? {
+        Endpoint.filled { Int(getsockname(socket, $0, $1)) }.endpoint
+    }
+
+    /// Nil for a unix socket, and for one that isn't connected any more.
+    package static func peerEndpoint(of socket: Int32) -> Endpoint? {
+        Endpoint.filled { Int(getpeername(socket, $0, $1)) }.endpoint
+    }
+
+    /// The process at the other end of a unix socket.
+    package static func peer(of socket: Int32) -> (process: pid_t, user: uid_t)? {
+        var process: pid_t = 0
+        var user: uid_t = 0
+        return mesh_peer_credentials(socket, &process, &user) == 0 ? (process, user) : nil
+    }
+
+    package static func peerIsOwnUserOrRoot(_ socket: Int32) -> Bool {
+        peer(of: socket).map { $0.user == geteuid() || $0.user == 0 } ?? false
+    }
+
+    private static func write(_ value: some BitwiseCopyable, _ option: Option, _ socket: Int32) -> Bool {
+        withUnsafeBytes(of: value) {
+            setsockopt(socket, option.level, option.name, $0.baseAddress, socklen_t($0.count)) == 0
+        }
+    }
+
+    private static func read<Value: BitwiseCopyable>(_ blank: Value, _ option: Option, _ socket: Int32)
+        -> Value?
+    {
+        var value = blank
+        var size = socklen_t(MemoryLayout<Value>.size)
+        let result = withUnsafeMutableBytes(of: &value) {
+            getsockopt(socket, option.level, option.name, $0.baseAddress, &size)
+        }
+        return result == 0 ? value : nil
+    }
+}

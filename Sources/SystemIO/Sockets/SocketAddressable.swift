@@ -1,0 +1,116 @@
+// Paths and endpoints as the kernel spells them.
+
+import Glibc
+import SidecarProtocol
+
+package protocol SocketAddressable {
+    /// AF_UNIX, AF_INET or AF_INET6.
+    var socketFamily: Int32 { get }
+
+    /// Makes a system call with the address; -1 with errno where there is none.
+    func withSocketAddress(_ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32) -> Int32
+}
+
+/// The path of a unix socket, of any length.
+extension String: SocketAddressable {
+    package var socketFamily: Int32 { AF_UNIX }
+
+    package func withSocketAddress(_ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32) -> Int32 {
+        SocketPath.withAddress(self, call)
+    }
+}
+
+extension Endpoint: SocketAddressable {
+    package var socketFamily: Int32 { address.isIPv4 ? AF_INET : AF_INET6 }
+
+    /// A `sockaddr_in` or `sockaddr_in6`: family in the host's byte order, port, then either the address, or flow
+    /// information, address and scope.
+    package func withSocketAddress(_ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32) -> Int32 {
+        let isIPv4 = address.isIPv4
+        return withUnsafeTemporaryAllocation(byteCount: 28, alignment: 8) { raw in
+            raw.initializeMemory(as: UInt8.self, repeating: 0)
+            raw.storeBytes(of: sa_family_t(isIPv4 ? AF_INET : AF_INET6), as: sa_family_t.self)
+            raw.storeBytes(of: port.bigEndian, toByteOffset: 2, as: UInt16.self)
+            if let number = address.v4 {
+                raw.storeBytes(of: number.bigEndian, toByteOffset: 4, as: UInt32.self)
+            } else {
+                raw.storeBytes(of: address.high.bigEndian, toByteOffset: 8, as: UInt64.self)
+                raw.storeBytes(of: address.low.bigEndian, toByteOffset: 16, as: UInt64.self)
+            }
+            return call(
+                raw.baseAddress!.assumingMemoryBound(to: sockaddr.self), isIPv4 ? 16 : 28)
+        }
+    }
+
+    /// From a `sockaddr_in` or `sockaddr_in6`. IPv4 inside IPv6 (`::ffff:…`) becomes IPv4.
+    package init?(raw: UnsafeRawBufferPointer) {
+        func number<Number: FixedWidthInteger>(at offset: Int) -> Number {
+            Number(bigEndian: raw.loadUnaligned(fromByteOffset: offset, as: Number.self))
+        }
+        guard raw.count >= 8 else { return nil }
+        let port: UInt16 = number(at: 2)
+        switch Int32(raw.loadUnaligned(as: sa_family_t.self)) {
+        case AF_INET: self.init(IPAddress(v4: number(at: 4)), port)
+        case AF_INET6 where raw.count >= 24:
+            let (high, low): (UInt64, UInt64) = (number(at: 8), number(at: 16))
+            let isMapped = high == 0 && low >> 32 == 0xFFFF
+            self.init(
+                isMapped
+                    ? IPAddress(v4: UInt32(truncatingIfNeeded: low)) : IPAddress(high: high, low: low), port)
+        default: return nil
+        }
+    }
+
+    /// Makes a system call that fills in an address, and that fails with a negative result.
+    @inline(__always)
+    static func filled(
+        by call: (UnsafeMutablePointer<sockaddr>, UnsafeMutablePointer<socklen_t>) -> Int
+    ) -> (result: Int, endpoint: Endpoint?) {
+        withUnsafeTemporaryAllocation(byteCount: 128, alignment: 8) { raw in
+            var size = socklen_t(raw.count)
+            let result = call(raw.baseAddress!.assumingMemoryBound(to: sockaddr.self), &size)
+            guard result >= 0 else { return (result, nil) }
+            return (result, Endpoint(raw: UnsafeRawBufferPointer(rebasing: raw.prefix(Int(size)))))
+        }
+    }
+}
+
+/// An answer of the system's resolver. Unlike an endpoint, it keeps the device of a link-local address.
+package struct ResolvedAddress: SocketAddressable {
+    package struct Failure: Error {
+        /// Of getaddrinfo(3), such as EAI_NONAME.
+        package let code: Int32
+    }
+
+    package let socketFamily: Int32
+    private let bytes: [UInt8]
+
+    package var endpoint: Endpoint? { bytes.withUnsafeBytes { Endpoint(raw: $0) } }
+
+    package func withSocketAddress(_ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32) -> Int32 {
+        bytes.withUnsafeBytes {
+            call($0.baseAddress!.assumingMemoryBound(to: sockaddr.self), socklen_t($0.count))
+        }
+    }
+
+    /// Blocks for as long as the resolver takes.
+    ///
+    /// - Parameter isNumeric: refuses names.
+    package static func all(
+        of host: String, port: UInt16? = nil, family: Int32 = AF_UNSPEC, isNumeric: Bool = false
+    ) throws(Failure) -> [ResolvedAddress] {
+        var hints = addrinfo()
+        hints.ai_family = family
+        hints.ai_flags = isNumeric ? AI_NUMERICHOST : 0
+        // Without a type, each address comes once for every type.
+        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
+        var list: UnsafeMutablePointer<addrinfo>?
+        let code = getaddrinfo(host, port.map { String($0) }, &hints, &list)
+        guard code == 0, let list else { throw Failure(code: code) }
+        defer { freeaddrinfo(list) }
+        return sequence(first: list.pointee) { $0.ai_next?.pointee }.map { entry in
+            let bytes = UnsafeRawBufferPointer(start: entry.ai_addr, count: Int(entry.ai_addrlen))
+            return ResolvedAddress(socketFamily: entry.ai_family, bytes: Array(bytes))
+        }
+    }
+}
