@@ -86,7 +86,20 @@ let package = Package(
         // How nodes of a large domain hear of news through few neighbours.
         .target(name: "Overlay", dependencies: ["Primitives"], swiftSettings: simulated + lean),
         .target(
-            name: "SidecarProtocol", dependencies: ["Overlay", "Primitives", "CSodium", "CCrypto"],
+            name: "SidecarProtocol", dependencies: ["Identity", "Workloads", "Overlay", "Primitives"],
+            swiftSettings: house + optimizedOnce + lean),
+        .target(
+            name: "Identity", dependencies: ["CCrypto", "CSodium", "Primitives"],
+            swiftSettings: house + optimizedOnce + lean),
+        .target(
+            name: "Workloads", dependencies: ["Identity", "Primitives"],
+            swiftSettings: house + optimizedOnce + lean),
+        .target(
+            name: "SidecarLogic", dependencies: ["Identity", "Primitives", "SidecarProtocol", "Workloads"],
+            swiftSettings: house + optimizedOnce + lean),
+        .target(
+            name: "NodeLogic",
+            dependencies: ["Identity", "Overlay", "Primitives", "SidecarProtocol", "Workloads"],
             swiftSettings: house + optimizedOnce + lean),
         .target(name: "ReplicatedState", dependencies: ["Primitives"], swiftSettings: simulated + lean),
 
@@ -95,7 +108,7 @@ let package = Package(
 
         // Which host of a domain runs what.
         .target(
-            name: "Placement", dependencies: ["Primitives", "SidecarProtocol"],
+            name: "Placement", dependencies: ["Identity", "Workloads", "Primitives", "SidecarProtocol"],
             swiftSettings: small + optimizedOnce + lean),
 
         // Files, clocks and processes, for all shells.
@@ -107,14 +120,15 @@ let package = Package(
         .target(
             name: "Transport",
             dependencies: [
-                "Primitives", "SidecarProtocol", "SystemIO", "CLinuxShims",
+                "Identity", "Workloads", "Primitives", "SidecarProtocol", "SystemIO", "CLinuxShims",
                 .product(name: "Logging", package: "swift-log"),
                 .product(name: "NIOHTTP1", package: "swift-nio"),
             ] + nio, swiftSettings: house + lean),
         .target(
             name: "Sidecar",
             dependencies: [
-                "Primitives", "ReplicatedState", "SidecarProtocol", "StateFiles", "SystemIO", "Transport",
+                "Identity", "SidecarLogic", "Workloads", "Primitives", "ReplicatedState", "SidecarProtocol",
+                "StateFiles", "SystemIO", "Transport",
                 "CSlirp",
                 "CLua", "CLinuxShims",
                 .product(name: "Logging", package: "swift-log"),
@@ -122,30 +136,92 @@ let package = Package(
         .target(
             name: "Node",
             dependencies: [
-                "Primitives", "SidecarProtocol", "SystemIO", "Transport", "Rendezvous", "CLinuxShims",
+                "Identity", "NodeLogic", "Workloads", "Primitives", "SidecarProtocol", "SystemIO",
+                "Transport", "Rendezvous", "CLinuxShims",
                 .product(name: "Logging", package: "swift-log"),
             ] + nio, swiftSettings: small + lean),
         // A state's folder on a disk, for the sidecar and for `mesh state`.
         .target(name: "StateFiles", dependencies: ["ReplicatedState"], swiftSettings: small + lean),
         .target(
             name: "Launcher",
-            dependencies: ["Primitives", "SidecarProtocol", "SystemIO", "CNetlink", "CLinuxShims"],
+            dependencies: [
+                "Identity", "Workloads", "Primitives", "SidecarProtocol", "SystemIO", "CNetlink",
+                "CLinuxShims",
+            ],
             swiftSettings: small + lean),
         // Readers of other tools' files, for `mesh apply`. Pure.
         .target(
-            name: "Applications", dependencies: ["Primitives", "SidecarProtocol"], swiftSettings: small),
+            name: "Applications", dependencies: ["Identity", "Workloads", "Primitives", "SidecarProtocol"],
+            swiftSettings: small),
         // Starts and keeps a host's workloads.
         .target(
             name: "Runner",
-            dependencies: ["Placement", "Primitives", "SidecarProtocol", "SystemIO", "CLinuxShims"],
+            dependencies: [
+                "Identity", "Workloads", "Placement", "Primitives", "SidecarProtocol", "SystemIO",
+                "CLinuxShims",
+            ],
             swiftSettings: small + lean),
+        .target(
+            name: "HostSupport",
+            dependencies: ["Applications", "CLinuxShims", "Identity", "Primitives", "SystemIO", "Workloads"],
+            swiftSettings: small),
+        .target(
+            name: "ConfigFiles",
+            dependencies: [
+                "HostSupport", "Identity", "Primitives", "SidecarProtocol", "Workloads",
+                .product(name: "Yams", package: "Yams"),
+            ], swiftSettings: small),
+        .target(
+            name: "HostClient",
+            dependencies: [
+                "Applications", "CLinuxShims", "ConfigFiles", "HostSupport", "Identity", "Placement",
+                "Primitives", "SidecarProtocol", "SystemIO", "Workloads",
+            ], swiftSettings: small),
+        .target(
+            name: "Images",
+            dependencies: [
+                "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives", "SystemIO",
+                "Workloads",
+            ], swiftSettings: small),
+        .target(
+            name: "Sites",
+            dependencies: [
+                "Applications", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement",
+                "Primitives", "SystemIO", "Workloads",
+            ], swiftSettings: small),
+        .target(
+            name: "Volumes",
+            dependencies: [
+                "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity",
+                "Images", "Placement", "Primitives", "SystemIO", "Workloads",
+            ], swiftSettings: small),
+        .target(
+            name: "Inspection",
+            dependencies: [
+                "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
+                "SidecarProtocol", "SystemIO", "Workloads",
+            ], swiftSettings: small),
+        .target(
+            name: "Agent",
+            dependencies: [
+                "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Images", "Inspection",
+                "Placement", "Primitives", "SidecarProtocol", "Sites", "SystemIO", "Volumes", "Workloads",
+            ], swiftSettings: small),
+        .target(
+            name: "Deployments",
+            dependencies: [
+                "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity",
+                "Images", "Placement", "Primitives", "SidecarProtocol", "Sites", "SystemIO", "Volumes",
+                "Workloads", .product(name: "Yams", package: "Yams"),
+            ], swiftSettings: small),
         .target(
             name: "MeshCommand",
             dependencies: [
-                "Applications", "Placement", "Primitives", "ReplicatedState", "SidecarProtocol", "StateFiles",
+                "Agent", "ConfigFiles", "Deployments", "HostClient", "HostSupport", "Identity", "Images",
+                "Inspection", "SidecarLogic", "Sites", "Volumes", "Workloads", "Applications", "Placement",
+                "Primitives", "ReplicatedState", "SidecarProtocol", "StateFiles",
                 "SystemIO", "CLinuxShims",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
-                .product(name: "Yams", package: "Yams"),
             ], swiftSettings: small),
 
         // The executables: mains of a few lines.
@@ -168,17 +244,26 @@ let package = Package(
         // The simulator: another shell over the core, on virtual time.
         .target(
             name: "Simulator",
-            dependencies: ["Overlay", "Placement", "Primitives", "ReplicatedState", "SidecarProtocol"],
+            dependencies: [
+                "Identity", "NodeLogic", "SidecarLogic", "Workloads", "Overlay", "Placement", "Primitives",
+                "ReplicatedState", "SidecarProtocol",
+            ],
             path: "Tests/Simulation/Simulator",
             swiftSettings: simulated),
         .testTarget(
             name: "SimulationTests",
-            dependencies: ["Primitives", "ReplicatedState", "SidecarProtocol", "Simulator"],
+            dependencies: [
+                "Identity", "SidecarLogic", "Workloads", "Primitives", "ReplicatedState", "SidecarProtocol",
+                "Simulator",
+            ],
             path: "Tests/Simulation/SimulationTests", swiftSettings: house),
         // On its own, so that it is built and tried within moments.
         .testTarget(
             name: "PlacementTests",
-            dependencies: ["Placement", "Primitives", "SeededInput", "SidecarProtocol", "Simulator"],
+            dependencies: [
+                "Identity", "Workloads", "Placement", "Primitives", "SeededInput", "SidecarProtocol",
+                "Simulator",
+            ],
             path: "Tests/Simulation/PlacementTests", swiftSettings: house),
         .testTarget(
             name: "RendezvousTests", dependencies: ["Primitives", "Rendezvous", "SeededInput"],
@@ -198,19 +283,24 @@ let package = Package(
             path: "Tests/Unit/SystemIOTests", swiftSettings: house),
         .testTarget(
             name: "SidecarProtocolTests",
-            dependencies: ["SidecarProtocol", "Primitives", "SeededInput", "CSodium"],
+            dependencies: [
+                "Identity", "NodeLogic", "SidecarLogic", "Workloads", "SidecarProtocol", "Primitives",
+                "SeededInput", "CSodium",
+            ],
             path: "Tests/Unit/SidecarProtocolTests", exclude: ["Transcripts"], swiftSettings: house),
         .testTarget(
             name: "ReplicatedStateTests", dependencies: ["ReplicatedState", "Primitives", "SeededInput"],
             path: "Tests/Unit/ReplicatedStateTests", swiftSettings: house),
         .testTarget(
             name: "TransportTests",
-            dependencies: ["Primitives", "SidecarProtocol", "SystemIO", "Transport"] + nio,
+            dependencies: ["Identity", "Workloads", "Primitives", "SidecarProtocol", "SystemIO", "Transport"]
+                + nio,
             path: "Tests/Process/TransportTests", swiftSettings: house),
         .testTarget(
             name: "SidecarTests",
             dependencies: [
-                "Sidecar", "Primitives", "ReplicatedState", "SidecarProtocol", "SystemIO", "Simulator",
+                "Identity", "SidecarLogic", "Workloads", "Sidecar", "Primitives", "ReplicatedState",
+                "SidecarProtocol", "SystemIO", "Simulator",
                 "StateFiles",
                 "Transport", "CLinuxShims",
                 "mesh-sidecar",
@@ -223,7 +313,8 @@ let package = Package(
             exclude: ["compare.py", "generate.py"], swiftSettings: house),
         // A policy of many rules, measured: Tests/Benchmarks/rules.
         .executableTarget(
-            name: "PolicyProbe", dependencies: ["Primitives", "SidecarProtocol", "CLinuxShims"],
+            name: "PolicyProbe",
+            dependencies: ["Identity", "Workloads", "Primitives", "SidecarProtocol", "CLinuxShims"],
             path: "Tests/Benchmarks/PolicyProbe",
             swiftSettings: house),
         // The simulator's world of replicas, measured: Tests/Benchmarks/simulation.
@@ -233,7 +324,9 @@ let package = Package(
         // Random histories of placement, and bursts: Tests/Benchmarks/placement.
         .executableTarget(
             name: "PlacementProbe",
-            dependencies: ["Placement", "Primitives", "SidecarProtocol", "Simulator"],
+            dependencies: [
+                "Identity", "Workloads", "Placement", "Primitives", "SidecarProtocol", "Simulator",
+            ],
             path: "Tests/Benchmarks/PlacementProbe", swiftSettings: house),
         // How news spreads among up to a million nodes: Tests/Benchmarks/overlay.
         .executableTarget(
@@ -242,18 +335,21 @@ let package = Package(
             swiftSettings: house),
         .executableTarget(
             name: "NodeTestClient",
-            dependencies: ["Primitives", "SidecarProtocol", "SystemIO", "Transport"] + nio,
+            dependencies: ["Identity", "Workloads", "Primitives", "SidecarProtocol", "SystemIO", "Transport"]
+                + nio,
             path: "Tests/Process/NodeTestClient", swiftSettings: house),
         .testTarget(
             name: "NodeTests",
             dependencies: [
-                "Primitives", "SidecarProtocol", "Node", "Transport", "mesh-node", "NodeTestClient",
+                "Identity", "NodeLogic", "Workloads", "Primitives", "SidecarProtocol", "Node", "Transport",
+                "mesh-node", "NodeTestClient",
             ] + nio,
             path: "Tests/Process/NodeTests", swiftSettings: house),
         .testTarget(
             name: "UserlandStackTests",
             dependencies: [
-                "Sidecar", "Primitives", "SidecarProtocol", "SystemIO", "Transport", "CLinuxShims",
+                "Identity", "SidecarLogic", "Workloads", "Sidecar", "Primitives", "SidecarProtocol",
+                "SystemIO", "Transport", "CLinuxShims",
                 "UserlandStackProbe",
             ]
                 + nio,
@@ -266,7 +362,8 @@ let package = Package(
         // Honest handshakes beside a flood, for Tests/Benchmarks/handshake-flood.
         .executableTarget(
             name: "HandshakeProbe",
-            dependencies: ["Primitives", "SidecarProtocol", "SystemIO", "Transport"] + nio,
+            dependencies: ["Identity", "Workloads", "Primitives", "SidecarProtocol", "SystemIO", "Transport"]
+                + nio,
             path: "Tests/Benchmarks/HandshakeProbe", swiftSettings: house),
         // What each process may do, tried from inside.
         .testTarget(
@@ -284,18 +381,22 @@ let package = Package(
         // The executable is built for the tests that run it.
         .testTarget(
             name: "LauncherTests",
-            dependencies: ["Launcher", "Primitives", "SidecarProtocol", "SystemIO", "mesh-launch"],
+            dependencies: [
+                "Identity", "Workloads", "Launcher", "Primitives", "SidecarProtocol", "SystemIO",
+                "mesh-launch",
+            ],
             path: "Tests/Process/LauncherTests", exclude: ["Fixtures"], swiftSettings: house),
         .testTarget(
             name: "ApplicationsTests",
             dependencies: [
-                "Applications", "Primitives", "SidecarProtocol", "SeededInput",
+                "Identity", "Workloads", "Applications", "Primitives", "SidecarProtocol", "SeededInput",
                 .product(name: "Yams", package: "Yams"),
             ], path: "Tests/Unit/ApplicationsTests", swiftSettings: house),
         .testTarget(
             name: "RunnerTests",
             dependencies: [
-                "Placement", "Runner", "Primitives", "SeededInput", "SidecarProtocol", "SystemIO",
+                "Identity", "Workloads", "Placement", "Runner", "Primitives", "SeededInput",
+                "SidecarProtocol", "SystemIO",
             ],
             path: "Tests/Unit/RunnerTests", swiftSettings: house),
         // The built executables with real programs.
@@ -310,7 +411,9 @@ let package = Package(
         .testTarget(
             name: "MeshCommandTests",
             dependencies: [
-                "Applications", "MeshCommand", "Primitives", "ReplicatedState", "SeededInput",
+                "Agent", "ConfigFiles", "Deployments", "HostClient", "HostSupport", "Identity", "Images",
+                "Inspection", "Sites", "Volumes", "Workloads", "Applications", "MeshCommand", "Primitives",
+                "ReplicatedState", "SeededInput",
                 "SidecarProtocol", "SystemIO", "Simulator",
                 .product(name: "ArgumentParser", package: "swift-argument-parser"),
             ],

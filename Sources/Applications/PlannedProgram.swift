@@ -1,8 +1,9 @@
 // What a file of another tool wants to run, in the terms of a spec. Pure: what a reader has to know of the host is an
 // argument.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct PlannedProgram: Hashable, Sendable {
     /// As the file calls it.

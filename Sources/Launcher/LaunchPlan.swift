@@ -1,8 +1,9 @@
 // Everything that a launch needs to know, gathered before anything is made.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct LaunchPlan {
     @Boxed var configuration: WorkloadConfiguration

@@ -1,6 +1,7 @@
 // The plan, for --dry-run.
 
-import SidecarProtocol
+import Identity
+import Workloads
 
 extension LaunchPlan {
     var text: String {

@@ -1,9 +1,10 @@
 // From the command line to a plan: config, user, folders, masks.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct LaunchPreparation {
     let arguments: LaunchArguments

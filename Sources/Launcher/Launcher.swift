@@ -11,8 +11,8 @@
 //   run Swift after fork(2), which is sound for the same reason: no other thread can hold a lock.
 
 import Glibc
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 package enum Launcher {
     /// Runs what the command line asks for, and ends the process.

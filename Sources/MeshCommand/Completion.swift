@@ -1,4 +1,5 @@
 import ArgumentParser
+import HostSupport
 
 struct Completion: ParsableCommand {
     static let configuration = CommandConfiguration(

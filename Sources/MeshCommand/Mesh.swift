@@ -1,18 +1,24 @@
 // The operator's command: one verb a file, in a folder a noun.
 
+import Agent
 import ArgumentParser
+import ConfigFiles
 import Glibc
+import HostClient
+import HostSupport
+import Images
 import Placement
-import SidecarProtocol
+import Primitives
+import Workloads
 
 /// The process of the `mesh` command.
 package enum MeshProcess {
     /// Runs the verb that the arguments name, and ends the process.
     package static func run() -> Never {
-        if CommandLine.arguments.dropFirst().first == StateRelay.verb {
+        if CommandLine.arguments.dropFirst().first == StateRelayProgram.verb {
             StateRelay.run(Array(CommandLine.arguments.dropFirst(2)))
         }
-        if CommandLine.arguments.count == 3, CommandLine.arguments[1] == BlobServer.verb {
+        if CommandLine.arguments.count == 3, CommandLine.arguments[1] == ImageHost.verb {
             BlobServer.run(CommandLine.arguments[2])
         }
         DockerAPI.runIfNamed(Array(CommandLine.arguments.dropFirst()))
@@ -56,7 +62,7 @@ struct Mesh: ParsableCommand {
             Exit codes: 0 done; 1 a negative result or a failure; 2 a config file is wrong;
             64 wrong use of this command.
             """,
-        version: MeshVersion.text,
+        version: Release.version,
         // Each of them is named in `CommandList.overview`, too.
         subcommands: [
             Plan.self, Apply.self, Ps.self, Status.self, Logs.self, Exec.self, Run.self, Stop.self,

@@ -1,6 +1,11 @@
 import ArgumentParser
+import ConfigFiles
+import Deployments
 import Glibc
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Identity
+import Workloads
 
 struct Reload: Verb {
     static let configuration = CommandConfiguration(

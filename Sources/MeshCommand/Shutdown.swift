@@ -1,4 +1,7 @@
 import ArgumentParser
+import Deployments
+import HostClient
+import HostSupport
 
 struct Shutdown: Verb {
     static let configuration = CommandConfiguration(

@@ -1,9 +1,6 @@
 import ArgumentParser
+import HostSupport
 import Primitives
-
-enum MeshVersion {
-    static let text = Release.version
-}
 
 struct Version: Verb {
     static let configuration = CommandConfiguration(commandName: "version", abstract: "Print the version.")
@@ -13,6 +10,6 @@ struct Version: Verb {
     func answer() -> Answer {
         Answer(
             text: json
-                ? "\(JSON.object(["version": .text(MeshVersion.text)]))\n" : "mesh \(MeshVersion.text)\n")
+                ? "\(JSON.object(["version": .text(Release.version)]))\n" : "mesh \(Release.version)\n")
     }
 }

@@ -1,5 +1,9 @@
 import ArgumentParser
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Identity
+import Inspection
+import Workloads
 
 struct Whois: Verb {
     static let configuration = CommandConfiguration(

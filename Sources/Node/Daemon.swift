@@ -17,9 +17,9 @@ import Logging
 import NIOCore
 import NIOPosix
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 enum Daemon {
     static func run(isForeground: Bool) -> Int32 {

@@ -1,7 +1,8 @@
 // What all living hosts have promised, and what they are being asked for, as far as this one knows.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct HostLoads {
     private struct Load {

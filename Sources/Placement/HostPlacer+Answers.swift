@@ -1,7 +1,8 @@
 // Each host's answer to a workload: it runs it, could, or why not. `mesh` puts them into words.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct HostAnswer: Hashable, Sendable {
     /// A rule that keeps a workload off a host.

@@ -1,7 +1,8 @@
 // What becomes of the slots that this host has: kept, changed to another version, handed over or ended.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension HostPlacer {
     /// What runs here, and this host status doesn't know, was started before this placer began.

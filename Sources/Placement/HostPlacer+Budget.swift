@@ -3,8 +3,9 @@
 // Several hosts may want to take something away at the same time. All of them know which instances are to go, and take them
 // in one order; one that has just come to know of it waits for a second, until all others do, too.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension HostPlacer {
     struct Budget {

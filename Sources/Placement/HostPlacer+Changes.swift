@@ -4,8 +4,9 @@
 // healthy, or has run for a while. So a version that doesn't stay up stops the change, and the others serve on. One that is
 // ill itself has nothing to lose, and doesn't wait.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension HostPlacer {
     func isTurn(of slot: Slot, _ launch: Launch?, _ spec: PlacedSpec) -> Bool {

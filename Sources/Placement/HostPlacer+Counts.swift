@@ -3,8 +3,9 @@
 // The first of the living in the workload's order decides, and says the number in its host status. One that takes this over goes
 // on with the number that held before; until it has said one, that holds which others say.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension HostPlacer {
     /// - Parameter isNewcomer: this host decides nothing yet.

@@ -3,8 +3,9 @@
 // A first start waits for them in any case. Later starts and changes do unless the needed workload is lost with its host.
 // An instance that takes a lost one's place doesn't wait. A running program goes on, whatever becomes of the others.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension HostPlacer {
     /// - Parameter byNewest: instances of a former version don't count. They never do for `completed`.

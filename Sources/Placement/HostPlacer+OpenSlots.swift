@@ -1,7 +1,8 @@
 // Slots that nobody has: which host is asked to take them, and whether this one does.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension HostPlacer {
     mutating func fillOpenSlots(at now: MonotonicTime) -> [Order] {

@@ -2,7 +2,7 @@
 // there. The pause between two of them lets the readings show whether that was enough. Instances with volumes or state stay.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension HostPlacer {
     mutating func shed(at now: MonotonicTime) {

@@ -1,7 +1,8 @@
 // How far a workload has come towards its order, and what holds it up. `mesh apply` waits by it, and `mesh ps` explains.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 /// The reason why an instance isn't started or changed yet.
 package enum Holdup: Hashable, Sendable {

@@ -1,7 +1,8 @@
 // Whether a host may have a workload at all, and whether there is room for it now.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension HostPlacer {
     /// By what the host says of itself; its room is its own matter.

@@ -5,8 +5,9 @@
 // link that fails again and again moves nothing. Single instances stay, as do all with volumes or state: a program that runs
 // once may keep things on its host that mesh doesn't know of.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension HostPlacer {
     mutating func spread(at now: MonotonicTime) {

@@ -23,8 +23,9 @@
 //
 //   What depends on the number of all slots is done when something changes (`Knowledge`), not at each decision.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct HostPlacer: Sendable {
     /// What the host knows of itself at this moment.

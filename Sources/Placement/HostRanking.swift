@@ -1,7 +1,8 @@
 // In which order hosts come for a slot: by rendezvous hashing, so that all who know the same hosts say the same.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 enum HostRanking {
     /// The same number everywhere for this host and slot; the lowest comes first.

@@ -1,8 +1,9 @@
 // What a host says of itself for people who look, and for `mesh`, which decides by it where data lies. Other hosts go by its
 // pressure, its keys and its copies: none begins with an empty volume while a copy of it exists.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension HostStatus {
     package struct Details: Hashable, Sendable {

@@ -1,8 +1,9 @@
 // What one host says of itself to all others: what it has, what it runs, and whom it asks to run something. Nobody else
 // writes it.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct HostStatus: Hashable, Sendable {
     package enum Duty: String, Sendable {

@@ -11,7 +11,7 @@
 //   fewer do: what isn't known never makes a change larger.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct InstanceScaler: Sendable {
     /// What one instance uses.

@@ -1,7 +1,7 @@
 // The details of an instance's state, by which needs are met and `mesh apply` knows how far it has come.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct InstanceSigns: OptionSet, Hashable, Sendable {
     package let rawValue: UInt64

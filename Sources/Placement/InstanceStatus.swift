@@ -1,8 +1,9 @@
 // One instance as its host shows it to `mesh ps` on the others. It has points in time, not spans, so it changes only when
 // the instance does. A program's output is no part of it: that is for holders of an operator's key.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct InstanceStatus: Hashable, Sendable {
     /// Without its process, file and span.

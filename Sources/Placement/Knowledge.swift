@@ -1,7 +1,8 @@
 // What a host knows of the others and of what is wanted, kept so that a change costs what it changes.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct Knowledge: Sendable {
     struct KnownHost: Sendable {

@@ -1,7 +1,8 @@
 // What hosts have to know of a spec to decide which of them runs it.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct PlacedSpec: Hashable, Sendable {
     package var workload: WorkloadName

@@ -1,8 +1,9 @@
 // An order that no longer holds, or not everywhere, though no operator has taken it back. The host that knows why says so in its status, until the
 // workload's next change.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct Setback: Hashable, Sendable {
     package enum Cause: Hashable, Sendable {

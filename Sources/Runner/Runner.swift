@@ -11,10 +11,11 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 final class Runner {
     struct CheckName: Hashable {

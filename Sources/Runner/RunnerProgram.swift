@@ -2,9 +2,10 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 package enum RunnerProgram {
     private static let failure: Int32 = 125

@@ -6,9 +6,9 @@ import Logging
 import NIOCore
 import NIOPosix
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 package enum Sidecar {
     /// The SEQPACKET socket to the launcher.

@@ -1,7 +1,7 @@
 // The folders of the user that this process runs as.
 
 import Glibc
-import SidecarProtocol
+import Workloads
 
 extension MeshPaths {
     /// From the effective user id and this process's environment. A process inside a user namespace,

@@ -1,9 +1,9 @@
 // The client's end of a unix socket that carries length-prefixed frames.
 
+import Identity
 import NIOCore
 import NIOPosix
 import Primitives
-import SidecarProtocol
 import SystemIO
 
 /// A connection that is made again whenever it is lost: after 10 ms, then twice as long each time, up

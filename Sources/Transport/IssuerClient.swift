@@ -1,8 +1,8 @@
 // Asking the host's issuer for a certificate.
 
+import Identity
 import NIOCore
 import Primitives
-import SidecarProtocol
 
 package enum IssuerClientError: Error, Equatable, Sendable, CustomStringConvertible {
     /// The issuer says no; the reason is for the user.

@@ -1,8 +1,8 @@
 // Frames with a `LengthPrefix`, for NIO's channels.
 
+import Identity
 import NIOCore
 import Primitives
-import SidecarProtocol
 
 /// Cuts what comes into frames' bodies.
 package struct LengthPrefixedDecoder: ByteToMessageDecoder {

@@ -1,8 +1,10 @@
 // A sidecar's connection to its host's mesh-node.
 
+import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol
+import Workloads
 
 /// Keeps the connection, and joins announcements with the chains that they name. On one event loop.
 ///

@@ -22,6 +22,7 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO

@@ -1,4 +1,5 @@
 import Glibc
+import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol

@@ -12,6 +12,7 @@
 //   Only a unix socket carries descriptors. They arrive in the order of their SOCKET frames, and never after them.
 
 import Glibc
+import Identity
 import SidecarProtocol
 
 extension PeerLink {

@@ -1,3 +1,4 @@
+import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol

@@ -28,10 +28,12 @@
 //   A buffer that grew is given back one second after the traffic that needed it.
 
 import Glibc
+import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 package protocol PeerLinkDelegate: AnyObject {
     /// The peer has proved that it knows this sidecar's static key: its first flight is there. Needn't be implemented.

@@ -1,5 +1,5 @@
 import Glibc
-import SidecarProtocol
+import Identity
 
 extension SecretBytes {
     /// 32 bytes of the kernel's randomness, which no other memory has held.

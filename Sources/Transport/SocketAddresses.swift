@@ -1,5 +1,6 @@
 // Endpoints as NIO spells them.
 
+import Identity
 import NIOCore
 import SidecarProtocol
 import SystemIO

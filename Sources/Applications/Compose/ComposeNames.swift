@@ -1,7 +1,8 @@
 // Who is called what in a project, and who may call whom: services that share a network.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct ComposeNames {
     /// A service as the others in its networks have it. It is made once, since each of them needs it.

@@ -1,8 +1,9 @@
 // `network_mode: service:NAME`: services that share a network become the programs of one workload, which is called as the
 // network's owner is.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension ComposeWorkload {
     /// Each with an image of its own.

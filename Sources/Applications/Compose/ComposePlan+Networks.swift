@@ -1,7 +1,8 @@
 // The networks of services, as other projects and `mesh run` meet them.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension ComposePlan {
     /// The profiles that a service needs to be a part of the project; empty where it is one.

@@ -1,7 +1,7 @@
 // From a compose project to its workloads, and to what becomes of each of its keys.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct ComposePlan {
     package let project: ComposeProject

@@ -1,7 +1,7 @@
 // From the files of a compose project to one tree: variables replaced, `include`, `extends` and overrides resolved.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct ComposeProject: Sendable {
     /// What a reader of a project gets from outside.

@@ -1,7 +1,7 @@
 // `build:`, in the terms of buildah. All paths become whole ones, since buildah sees others from its caller's folder.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension ComposeService {
     mutating func readBuild(_ value: ComposeValue) throws(FileNote) {

@@ -1,6 +1,6 @@
 // A service's devices and GPUs.
 
-import SidecarProtocol
+import Workloads
 
 extension ComposeService {
     /// `/dev/dri`, `/dev/ttyUSB0:/dev/modem`, `/dev/fuse:/dev/fuse:rwm` or `nvidia.com/gpu=all`.

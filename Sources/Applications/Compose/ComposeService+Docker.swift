@@ -1,6 +1,6 @@
 // A project in which a service has mesh's Docker API: its services' labels go into their specs, for that API to show.
 
-import SidecarProtocol
+import Workloads
 
 extension ComposeService {
     private static let dockerSockets = ["docker.sock", "podman.sock"]

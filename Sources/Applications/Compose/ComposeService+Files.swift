@@ -1,7 +1,8 @@
 // What lies in a service's tree: volumes, folders in memory, secrets and configs; and how its image is built.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension ComposeService {
     static let noEngine = ComposeKey.Fate.refused(

@@ -1,7 +1,8 @@
 // When a service runs and when it is well, how many there are and where, and what it may do.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension ComposeService {
     // MARK: Order

@@ -1,7 +1,7 @@
 // The most that a service may take of its host.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension ComposeService {
     /// - Parameter what: the limit, as a config file of mesh's own calls it.

@@ -1,7 +1,8 @@
 // Whom a service reaches, and who reaches it: networks, ports and names.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension ComposeService {
     /// Services that share a network call each other; one that isn't in closed networks alone has a way out.

@@ -1,7 +1,5 @@
 // The source of a secret or config: a file, a file of SOPS, a command, a variable, or a text.
 
-import SidecarProtocol
-
 /// A program that prints a secret. It runs where `mesh apply` is typed.
 package struct SecretCommand: Hashable, Sendable {
     package let words: [String]

@@ -1,6 +1,6 @@
 // `site:` under `x-mesh`, and the line that would do what a service's labels or variables ask of another proxy.
 
-import SidecarProtocol
+import Workloads
 
 extension ComposeService {
     /// The texts for the table of keys, one for each entry.

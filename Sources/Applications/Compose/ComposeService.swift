@@ -3,8 +3,9 @@
 // Each key's row in the table calls its function here. What a value makes of the key is told as a finding, which then
 // stands in place of what the table says; an error is a refusal of that key, and the others are read all the same.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct ComposeService {
     let entry: ComposeValue.Entry

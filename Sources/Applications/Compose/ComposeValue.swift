@@ -1,7 +1,7 @@
 // A value of a compose file, with the place where it stands. Readers of YAML make them; nothing here knows YAML.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 /// A file of a project.
 package final class ComposeSource: Sendable {

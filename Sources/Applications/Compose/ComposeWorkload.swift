@@ -1,7 +1,8 @@
 // What a service of a compose file becomes: a workload, and what has to be there before it can start.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct ComposeWorkload: Sendable {
     /// When its image is fetched.

@@ -1,7 +1,7 @@
 // `.env` and the files of `env_file`, as docker compose reads them.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package enum DotEnv {
     package struct Variable: Hashable, Sendable {

@@ -1,7 +1,7 @@
 // `${NAME:-default}` in compose files.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct Interpolation {
     /// Nil for a variable that isn't set.

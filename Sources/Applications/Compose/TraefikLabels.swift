@@ -1,6 +1,7 @@
 // The commonest labels of Traefik, as a Caddyfile that does the same by names of the mesh.
 
-import SidecarProtocol
+import Identity
+import Workloads
 
 struct TraefikLabels {
     /// One router, with the service that it leads to.

@@ -1,6 +1,6 @@
 // Capabilities, which compose files and manifests add and drop alike.
 
-import SidecarProtocol
+import Workloads
 
 extension WorkloadConfiguration {
     /// - Parameter isTaken: whether the program is to be without them.

@@ -1,6 +1,7 @@
 // The rules of an Ingress, as sites of the workloads behind its Services.
 
-import SidecarProtocol
+import Identity
+import Workloads
 
 struct IngressSites {
     /// Annotations with this prefix are keys of `site:`.

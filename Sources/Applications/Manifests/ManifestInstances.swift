@@ -2,7 +2,7 @@
 // while others are changed or moved.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct ManifestInstances {
     private(set) var findings: [ComposeFinding] = []

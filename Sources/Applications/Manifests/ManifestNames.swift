@@ -1,6 +1,7 @@
 // Services: the names and ports by which callers reach workloads, inside the mesh and from outside.
 
-import SidecarProtocol
+import Identity
+import Workloads
 
 struct ManifestNames {
     /// A workload that may be called, with its Pod's labels.

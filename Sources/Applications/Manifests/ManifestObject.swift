@@ -1,7 +1,6 @@
 // One object of a manifest: its kind, name and labels, before anything is made of it.
 
 import Primitives
-import SidecarProtocol
 
 package struct ManifestObject: Sendable {
     package let kind: ManifestKind

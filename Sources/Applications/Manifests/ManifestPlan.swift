@@ -1,7 +1,8 @@
 // From the objects of manifests to workloads, and to what becomes of each of their fields.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct ManifestPlan {
     package let objects: ManifestObjects

@@ -1,6 +1,6 @@
 // The fields of a Pod's spec, in the order in which they are read.
 
-import SidecarProtocol
+import Workloads
 
 extension ManifestField {
     private static let shared = ComposeKey.Fate.refused(

@@ -1,7 +1,7 @@
 // The fields of each kind of object, but for those of a Pod.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension ManifestKind {
     /// In the order in which they are read.

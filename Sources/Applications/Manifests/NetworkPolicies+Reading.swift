@@ -1,7 +1,8 @@
 // NetworkPolicy objects as they are written.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension NetworkPolicies {
     static func policy(_ object: ManifestObject) throws(FileNote) -> Policy {

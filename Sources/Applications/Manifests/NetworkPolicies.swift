@@ -9,8 +9,9 @@
 //
 //   A policy's ports are the program's own. Callers may dial others that a Service leads there: those are named, too.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 /// A workload as policies see it.
 struct PolicyMember {

@@ -2,7 +2,7 @@
 // network and its sidecar.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension PodReader {
     mutating func readContainers(_ value: ComposeValue) throws(FileNote) {

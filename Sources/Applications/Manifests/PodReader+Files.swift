@@ -1,7 +1,7 @@
 // What lies in a program's files: folders of the host's, volumes that mesh keeps, ConfigMaps and Secrets.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 /// A volume of a Pod.
 enum PodVolume: Hashable {

@@ -1,7 +1,7 @@
 // When a program is well and when it ends, how many there are and where, and what it may do.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 /// The three probes of a container, of which one check is made.
 struct Probes: Hashable {

@@ -1,7 +1,7 @@
 // The most that a container may take of its host.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension PodReader {
     /// Names each resource of `limits` or `requests` that isn't counted here, and refuses one that Kubernetes doesn't have.

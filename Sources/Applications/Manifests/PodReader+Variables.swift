@@ -1,6 +1,7 @@
 // What a program is told: its command, and variables from ConfigMaps, Secrets, the Pod itself and the Services beside.
 
-import SidecarProtocol
+import Identity
+import Workloads
 
 extension PodReader {
     // MARK: Command

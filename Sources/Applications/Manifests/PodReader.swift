@@ -7,8 +7,9 @@
 //   error is a refusal of that field, and the others are read all the same. Pods that have names of their own
 //   (`cassandra-0`) are read once for each.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct PodReader {
     /// A port that the Pod names.

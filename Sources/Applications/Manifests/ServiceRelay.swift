@@ -1,6 +1,7 @@
 // The workload of a Service whose port another Service leads elsewhere: it passes connections on to the program's own ports.
 
-import SidecarProtocol
+import Identity
+import Workloads
 
 struct ServiceRelay {
     let service: ManifestObject

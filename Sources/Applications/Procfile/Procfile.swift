@@ -1,7 +1,6 @@
 // A Procfile: `web: gunicorn app:app --bind 0.0.0.0:$PORT`, one process type a line, and a shell reads its command.
 
 import Primitives
-import SidecarProtocol
 
 package enum Procfile {
     /// Whether a file is one, by its name: many other files hold lines of this form. `Procfile.dev` is one, too.

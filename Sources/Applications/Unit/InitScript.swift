@@ -1,7 +1,7 @@
 // A script of /etc/init.d, for daemons whose packages bring no unit. systemd makes one of it (systemd-sysv-generator(8)),
 // and so does this reader: the script starts its program, which goes into the background and is held.
 
-import SidecarProtocol
+import Workloads
 
 package enum InitScript {
     package static func isOne(_ text: String) -> Bool {

@@ -6,8 +6,9 @@
 //   Values are fixed when the file is read, those of EnvironmentFile among them; `mesh apply` again takes changes over.
 //   mesh's own keys stand in a section that systemd passes over: [X-Mesh] with `accepts=`, `calls=`, `egress=` …
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct ServiceReader {
     private var file = UnitFile()

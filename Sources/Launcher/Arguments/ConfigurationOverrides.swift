@@ -1,7 +1,8 @@
 // How flags complete, or stand in for, a config file.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 /// The values that flags gave. Single values override the file's; lists extend it.
 package struct ConfigurationOverrides: Equatable, Sendable {

@@ -1,7 +1,7 @@
 // The command line of mesh-launch. Written by hand: an argument parser would cost every workload more
 // memory than the launcher itself.
 
-import SidecarProtocol
+import Workloads
 
 /// What the command line says, before it meets the config file.
 package struct LaunchArguments: Equatable, Sendable {

@@ -1,5 +1,5 @@
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package enum Usage {
     package static let version = Release.version

@@ -6,9 +6,10 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 enum ConfigurationCache {
     /// What the file says. The compiler's complaints, with file and line, go to standard error.

@@ -1,7 +1,7 @@
 // The SHA-256 of the workload's executable, which its certificate will name.
 
 import Glibc
-import SidecarProtocol
+import Identity
 import SystemIO
 
 enum ExecutableDigest {

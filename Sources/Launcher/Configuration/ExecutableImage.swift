@@ -16,7 +16,7 @@
 
 import CLinuxShims
 import Glibc
-import SidecarProtocol
+import Identity
 import SystemIO
 
 struct ExecutableImage {

@@ -1,8 +1,8 @@
 // The folders of mesh: found, made and judged.
 
 import Glibc
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 enum Folders {
     /// The folders of an account.

@@ -5,8 +5,8 @@
 // other clients there.
 
 import Glibc
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 enum LastingRuntime {
     /// Best effort: without the mark the session's folder serves.

@@ -3,7 +3,8 @@
 
 import CLinuxShims
 import Glibc
-import SidecarProtocol
+import Identity
+import Workloads
 
 enum PublishedSockets {
     /// A host's gateway opens each port by itself later, so that one that is taken stops no other.

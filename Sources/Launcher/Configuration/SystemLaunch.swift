@@ -4,9 +4,10 @@
 // to root's node. That node's issuer gives the name to the user because root's launcher asks it to.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 enum SystemLaunch {
     /// - Parameters:

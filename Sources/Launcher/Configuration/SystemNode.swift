@@ -4,8 +4,8 @@
 // starts for other users (SystemLaunch). Everything else stays where it is.
 
 import Glibc
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 enum SystemNode {
     /// Whether these folders lead to it.

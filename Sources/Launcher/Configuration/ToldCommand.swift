@@ -1,8 +1,8 @@
 // The command as others are told of it: sidecar, issuer, and people who look. The program itself gets the words
 // as they were given, of which the kernel allows more than a configuration may hold.
 
+import Identity
 import Primitives
-import SidecarProtocol
 
 extension Limits {
     /// A longer command is told by its beginning and its hash.

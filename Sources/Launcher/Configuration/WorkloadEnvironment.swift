@@ -1,6 +1,6 @@
 // The workload's environment: its caller's, byte for byte, but for what is otherwise in there.
 
-import SidecarProtocol
+import Workloads
 
 package struct WorkloadEnvironment: Equatable, Sendable {
     package private(set) var variables: [SystemText]

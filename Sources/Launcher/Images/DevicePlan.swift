@@ -1,8 +1,8 @@
 // The devices of a launch: found on this host, and turned into mounts, variables and groups.
 
 import Glibc
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct DevicePlan {
     private(set) var volumes: [MountedVolume] = []

@@ -7,8 +7,9 @@
 //   socket lives as long as the program does, whatever becomes of the runner, and costs nothing while nobody asks.
 
 import Glibc
-import SidecarProtocol
+import Identity
 import SystemIO
+import Workloads
 
 struct DockerSocket {
     let listener: Int32

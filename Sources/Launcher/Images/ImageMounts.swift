@@ -13,7 +13,7 @@
 
 import CLinuxShims
 import Glibc
-import SidecarProtocol
+import Workloads
 
 struct ImageMounts {
     let image: ImagePlan

@@ -12,8 +12,8 @@
 import CLinuxShims
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 /// One of the workload's programs, with what it has of its image.
 struct ImagePart {

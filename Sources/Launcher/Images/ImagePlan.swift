@@ -1,6 +1,6 @@
 // What a launch needs to know of the image whose files its program sees.
 
-import SidecarProtocol
+import Workloads
 
 struct ImagePlan {
     let stored: StoredImage

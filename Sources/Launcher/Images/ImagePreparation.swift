@@ -1,9 +1,10 @@
 // From a configuration with an image to its plan. An image that isn't here is pulled.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct ImagePreparation {
     @Boxed var configuration: WorkloadConfiguration

@@ -2,7 +2,7 @@
 
 import CLinuxShims
 import Glibc
-import SidecarProtocol
+import Workloads
 
 struct ImageRights {
     let user: ImageUser

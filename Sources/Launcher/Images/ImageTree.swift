@@ -3,7 +3,6 @@
 
 import CLinuxShims
 import Glibc
-import SidecarProtocol
 import SystemIO
 
 struct ImageTree {

@@ -1,6 +1,7 @@
 // The hostname of a program of an image. Programs such as Celery tell their instances apart by it.
 
-import SidecarProtocol
+import Identity
+import Workloads
 
 enum InstanceHostName {
     private static let bytesMaximum = 63

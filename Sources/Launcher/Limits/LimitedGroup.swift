@@ -9,8 +9,8 @@
 
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 final class LimitedGroup {
     let limits: ResourceLimits

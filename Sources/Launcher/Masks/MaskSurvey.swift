@@ -1,8 +1,9 @@
 // The mask plan of this host, now.
 
 import Glibc
-import SidecarProtocol
+import Identity
 import SystemIO
+import Workloads
 
 extension MaskPlan {
     static func survey(

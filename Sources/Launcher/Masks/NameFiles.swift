@@ -1,6 +1,7 @@
 // resolv.conf and hosts, as the workload reads them: the host's, as far as that is true inside.
 
-import SidecarProtocol
+import Identity
+import Workloads
 
 package enum NameFiles {
     /// The host's search list and options stay. A question is lost where a sidecar is replaced, so it is asked again

@@ -5,8 +5,9 @@
 // connects.
 
 import Glibc
-import SidecarProtocol
+import Identity
 import SystemIO
+import Workloads
 
 package struct SessionAgent: Equatable, Sendable {
     /// `ssh-agent` or `gpg-agent`.

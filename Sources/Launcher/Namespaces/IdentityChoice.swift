@@ -1,8 +1,8 @@
 // From `user:` to the ids of a launch.
 
 import Glibc
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension IdentityPlan {
     /// What the configuration asks for, on this host, for the account that the launcher runs as.

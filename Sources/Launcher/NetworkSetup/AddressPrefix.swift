@@ -1,4 +1,4 @@
-import SidecarProtocol
+import Identity
 
 package struct AddressPrefix: Equatable, Sendable, CustomStringConvertible {
     package var address: IPAddress

@@ -1,7 +1,7 @@
 // The settings of the host's network that hold inside a workload, too. A new network namespace begins with the kernel's defaults.
 
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct HostSettings {
     /// By their paths below /proc/sys/net.

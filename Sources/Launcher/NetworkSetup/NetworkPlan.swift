@@ -31,7 +31,8 @@
 //   before it is used (NODAD), and the kernel makes none by itself. The TAP has no IPv6: with a link-local
 //   address it would begin to talk, and so start the userland stack, by itself.
 
-import SidecarProtocol
+import Identity
+import Workloads
 
 package struct NetworkPlan: Equatable, Sendable {
     package enum Space: Hashable, Sendable { case workload, mesh }

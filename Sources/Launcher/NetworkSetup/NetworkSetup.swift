@@ -1,6 +1,6 @@
 // Making the networks: in which order, and what happens where the kernel refuses a part.
 
-import SidecarProtocol
+import Workloads
 
 /// What the set-up asks of the kernel. The process moves: a namespace that `enterNew` makes is the one
 /// that settings, TAP and later calls refer to.

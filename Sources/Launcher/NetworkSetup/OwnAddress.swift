@@ -1,6 +1,7 @@
 import Glibc
-import SidecarProtocol
+import Identity
 import SystemIO
+import Workloads
 
 /// The workload's own VIPs, which depend on its trust domain.
 package struct OwnAddress: Equatable, Sendable {

@@ -3,7 +3,7 @@
 
 import CNetlink
 import Glibc
-import SidecarProtocol
+import Identity
 
 final class RouteNetlink {
     private let socket: OpaquePointer

@@ -1,8 +1,9 @@
 // Finds out what `RangeChoice` decides by, and keeps its decision: STATE/addresses/NAMESPACE/NAME.
 
 import Glibc
-import SidecarProtocol
+import Identity
 import SystemIO
+import Workloads
 
 enum WorkloadRange {
     /// - Parameter keeps: false for a dry run.

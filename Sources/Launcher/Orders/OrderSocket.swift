@@ -1,8 +1,8 @@
 // Where the launcher takes orders for further programs: whoever isn't the workload's own user or root is not heard.
 
 import Glibc
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct OrderSocket {
     let listener: Int32

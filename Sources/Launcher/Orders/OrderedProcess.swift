@@ -4,8 +4,8 @@
 
 import CLinuxShims
 import Glibc
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 /// Where the workload's programs run, as init keeps it for further ones.
 struct WorkloadPlace {

@@ -10,8 +10,9 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct OrderedPrograms {
     private struct Client {

@@ -2,9 +2,10 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct ProbeRun {
     let probe: ServiceProbe

@@ -11,8 +11,8 @@
 import CLinuxShims
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct ProgramGroup {
     private struct Member {

@@ -4,8 +4,9 @@
 // before itself how much that was.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct OutputFiles {
     private let path: String

@@ -11,8 +11,8 @@
 import CLinuxShims
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct OutputLog {
     /// The launcher's ends; -1 once nobody writes any more.

@@ -3,8 +3,8 @@
 import CLinuxShims
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct Ending {
     /// How long a sidecar may take to close its flows and records, in nanoseconds.

@@ -6,8 +6,8 @@
 
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct GatewayPorts {
     private var sockets: [(line: Publication, descriptor: Int32)]

@@ -11,7 +11,7 @@
 
 import CLinuxShims
 import Glibc
-import SidecarProtocol
+import Workloads
 
 struct InitialProcess {
     let plan: LaunchPlan

@@ -3,8 +3,8 @@
 
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct InstanceFolder {
     static let launchName = "launch"

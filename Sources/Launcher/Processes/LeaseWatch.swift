@@ -7,8 +7,8 @@
 import CLinuxShims
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct LeaseWatch {
     /// When `act` is to be called, in nanoseconds.

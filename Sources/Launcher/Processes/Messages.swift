@@ -1,7 +1,7 @@
 // What the launcher's own processes say to each other. All run the same executable.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 /// From the builder to the launcher.
 enum BuilderReport: Equatable {

@@ -12,9 +12,10 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 enum NodeStart {
     static func ensure(_ paths: MeshPaths, programs: Programs) throws(LaunchFailure) {

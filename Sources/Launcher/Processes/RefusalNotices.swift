@@ -1,9 +1,10 @@
 // What the mesh refused the program, in a line for the person who started it at a terminal, or for its runner's history.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 /// Lines for a terminal's user. Where standard error is anything else, nothing is written: the records have
 /// it, and `mesh why` tells it.

@@ -4,7 +4,7 @@
 // only the limits count, so the launcher raises them while it is still root on the host.
 
 import Glibc
-import SidecarProtocol
+import Workloads
 
 enum RootLimits {
     /// RLIMIT_MEMLOCK, RLIMIT_NICE and RLIMIT_RTPRIO, which Swift doesn't see.

@@ -8,7 +8,7 @@
 
 import CLinuxShims
 import Glibc
-import SidecarProtocol
+import Workloads
 
 struct RunnerWatch {
     /// Readable once the runner has ended; -1 while none is known.

@@ -1,7 +1,7 @@
 // The processes that the launcher has started for its sidecar. They end with that sidecar.
 
 import Glibc
-import SidecarProtocol
+import Workloads
 
 struct SidecarChildren {
     enum Kind { case stack, scripts, state }

@@ -3,7 +3,7 @@
 // node, which serves every launch of its user.
 
 import Glibc
-import SidecarProtocol
+import Workloads
 
 enum OwnEnvironment {
     enum Reader {

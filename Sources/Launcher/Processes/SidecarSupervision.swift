@@ -16,9 +16,10 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct SidecarSupervision {
     static let pauseMinimum: UInt64 = 10_000_000

@@ -12,9 +12,10 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 /// How a launch ended.
 enum Outcome {

@@ -1,6 +1,6 @@
 import Glibc
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 /// Why a launch can't go on: what failed, with which value, and what to do.
 package struct LaunchFailure: Error, Equatable, Sendable, CustomStringConvertible {

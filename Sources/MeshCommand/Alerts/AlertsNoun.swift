@@ -1,7 +1,10 @@
+import Agent
 import ArgumentParser
+import HostClient
+import HostSupport
+import Inspection
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
 
 struct AlertsNoun: ParsableCommand {
@@ -20,7 +23,7 @@ struct AlertsShow: Verb {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
-        let runner = try RunnerClient.ofKept(options.place)
+        let runner = try RunnerClient.ofKept(options.place.value)
         let hosts = try runner.flatMap { try DomainHosts($0) }
         let alerts = try StoredAlerts(options.place.paths)
         let troubles = runner == nil ? [] : alerts.status.troubles

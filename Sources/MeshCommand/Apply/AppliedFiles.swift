@@ -5,10 +5,15 @@
 
 import Applications
 import ArgumentParser
+import ConfigFiles
+import Deployments
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct AppliedFiles {
     private(set) var workloads: [AppliedWorkload] = []
@@ -39,14 +44,14 @@ struct AppliedFiles {
         self.trustDomain = trustDomain
         searchPath = getenv("PATH").map { String(cString: $0) } ?? ""
         var (composed, grouped) = ([String](), [String]())
-        for path in try ComposeFolder.named(paths, options).map(UnitSearch.path) {
+        for path in try ComposeFolder.named(paths, options?.value).map(UnitSearch.path) {
             if let (template, unit) = AppliedFiles.template(of: path) {
                 try add(template, as: unit)
                 continue
             }
             let real = try AppliedFiles.realPath(path)
             guard FileStatus(real)?.isFolder == true else {
-                let bytes = try ConfigurationSource.content(real, atMost: Limits.composeFileBytesMaximum)
+                let bytes = try ConfigurationCompiler.content(real, atMost: Limits.composeFileBytesMaximum)
                 if ComposeFolder.isOne(bytes, path: real) {
                     composed.append(real)
                 } else if AppliedManifests.isOne(bytes) {
@@ -126,7 +131,7 @@ struct AppliedFiles {
     private mutating func add(
         _ path: String, as source: String, called name: String? = nil, isFound: Bool = false
     ) throws {
-        var bytes = try ConfigurationSource.content(path)
+        var bytes = try ConfigurationCompiler.content(path)
         // Its keys are readable. Other encrypted files of a folder need no key.
         if bytes.contains("mesh: ".utf8) { bytes = try SOPSFile.plain(bytes, at: path) }
         let folder = String(source[..<(source.lastIndex(of: "/") ?? source.startIndex)])

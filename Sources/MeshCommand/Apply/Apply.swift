@@ -1,7 +1,11 @@
 // The first command: what files want runs from here on, and is kept running.
 
 import ArgumentParser
-import SidecarProtocol
+import Deployments
+import HostClient
+import HostSupport
+import Images
+import Workloads
 
 struct Apply: Verb {
     static let configuration = CommandConfiguration(
@@ -59,9 +63,9 @@ struct Apply: Verb {
             throw ConfigurationFailure(file: file, problems: problems)
         }
         try applied.compose?.refuseStrangers(in: paths)
-        try applied.alerts?.refuse(options.place, isTrial: diff)
+        try applied.alerts?.refuse(options.place.value, isTrial: diff)
         try OwnedNames.refuse(
-            AppliedPlaces.complete(applied.workloads, on: host), options.place, isTrial: diff)
+            AppliedPlaces.complete(applied.workloads, on: host), options.place.value, isTrial: diff)
         if !diff {
             try ComposeNeeds(paths: paths, isAnew: pull, buildsAnew: build).complete(applied.workloads)
         }
@@ -70,16 +74,17 @@ struct Apply: Verb {
         applied.noteIgnoredSettings(isInDomain: guests != 0 || DomainHosts.couldTakePart(paths), paths)
         let needs = try AppliedNeeds(applied.workloads, in: paths)
         let workloads = try AppliedSites.complete(
-            AppliedPlaces.complete(applied.workloads, on: host), options.place)
+            AppliedPlaces.complete(applied.workloads, on: host), options.place.value)
         let invitation = try guests == 0 ? nil : Apply.invite(guests, options)
         let deployment = try Deployment(
-            workloads, options.place, trustDomain: trustDomain, isTrial: diff, hasGuests: invitation != nil)
+            workloads, options.place.value, trustDomain: trustDomain, isTrial: diff,
+            hasGuests: invitation != nil)
         // Before these services start, which may call the others at once.
-        let linking = try applied.compose?.networks.tell(options.place, isTrial: diff) ?? []
+        let linking = try applied.compose?.networks.tell(options.place.value, isTrial: diff) ?? []
         var outcomes = ManagedOutcomes()
         if diff { deployment.plan(&outcomes) } else { try deployment.carryOut(&outcomes) }
         if !diff { try AppliedSites.report(workloads, paths, &outcomes) }
-        let alertNotes = try applied.alerts?.carryOut(options.place, isTrial: diff, &outcomes) ?? []
+        let alertNotes = try applied.alerts?.carryOut(options.place.value, isTrial: diff, &outcomes) ?? []
         // Images of versions before the last are of no more use.
         if !diff, pull || build { try? ImageStore(paths: paths).clean() }
         let advice =

@@ -2,7 +2,10 @@
 
 import ArgumentParser
 import Glibc
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Primitives
+import Workloads
 
 struct BundleContent {
     private let place: PlaceOptions
@@ -36,7 +39,7 @@ struct BundleContent {
     func manifest(at now: Int) -> String {
         var table = Table(["FILE", ">BYTES"])
         for file in files { table.add([file.name, "\(file.text.utf8.count)"]) }
-        return "mesh bundle of \(WallClock.rfc3339(now)), mesh \(MeshVersion.text)\n"
+        return "mesh bundle of \(WallClock.rfc3339(now)), mesh \(Release.version)\n"
             + "\(redacted) values that look like secrets were taken out; no key was read.\n\n" + table.text
     }
 
@@ -106,7 +109,7 @@ struct BundleContent {
         uname(&name)
         let release = (try? FileContent.read("/etc/os-release", atMost: 4096)) ?? []
         let kernel = [field(&name.sysname), field(&name.release), field(&name.version), field(&name.machine)]
-        return "mesh \(MeshVersion.text)\n\(kernel.joined(separator: " "))\n"
+        return "mesh \(Release.version)\n\(kernel.joined(separator: " "))\n"
             + String(decoding: release, as: UTF8.self)
     }
 

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Glibc
+import HostSupport
 
 struct BundleVerb: Verb {
     static let configuration = CommandConfiguration(

@@ -1,4 +1,9 @@
 import ArgumentParser
+import Deployments
+import HostClient
+import HostSupport
+import Sites
+import Volumes
 
 struct Check: Verb {
     static let configuration = CommandConfiguration(

@@ -1,14 +1,18 @@
 // Clocks that differ between hosts, for `mesh check` and `mesh hosts`. The nodes tell each other their time.
 
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 enum ClockChecks {
     private static let fix = "synchronize each host's clock: timedatectl set-ntp true"
 
     static func findings(_ paths: MeshPaths) -> [Finding] {
         guard FileStatus(paths.nodeConfigurationFile) != nil else { return [] }
-        return findings((try? HostsList.hosts(paths)) ?? [], paths)
+        return findings((try? NodeQuestion.hosts(paths)) ?? [], paths)
     }
 
     static func findings(_ hosts: [KnownHost], _ paths: MeshPaths) -> [Finding] {

@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import HostSupport
 
 enum HostChecks {
     static func findings() -> [Finding] {

@@ -1,6 +1,8 @@
 // What this host can limit for this user, as its mesh-launch says.
 
-import SidecarProtocol
+import HostSupport
+import Identity
+import Workloads
 
 struct HostLimits {
     /// Why something can't be limited here.

@@ -1,6 +1,9 @@
 // How the instances are that run: sidecar, certificate, peers.
 
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Inspection
+import Workloads
 
 enum InstanceChecks {
     static func findings(_ paths: MeshPaths) -> [Finding] {

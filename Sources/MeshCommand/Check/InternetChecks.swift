@@ -1,5 +1,6 @@
 // What this host does to find the others of its domain on the internet, in words.
 
+import HostSupport
 import SidecarProtocol
 
 extension InternetSearchStatus {

@@ -1,7 +1,8 @@
 // What the kernel allows: namespaces, and the devices of both datapaths.
 
 import Glibc
-import SidecarProtocol
+import HostSupport
+import Workloads
 
 enum NamespaceChecks {
     static func findings(_ probe: NamespaceProbe) -> [Finding] {

@@ -1,8 +1,12 @@
 // mesh's own folders, its node, and its trust domain.
 
+import ConfigFiles
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 enum PlaceChecks {
     static func findings(_ paths: MeshPaths) -> [Finding] {
@@ -91,7 +95,7 @@ enum PlaceChecks {
         }
         do throws(ConfigurationFailure) {
             let configuration = try NodeConfigurationCompiler.compile(
-                try ConfigurationSource.content(file), file: file)
+                try ConfigurationCompiler.content(file), file: file)
             let (listen, seeds) = (configuration.listen, configuration.otherSeeds)
             return .ok(
                 "other hosts",

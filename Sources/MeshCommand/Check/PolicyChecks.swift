@@ -1,7 +1,11 @@
 // The signed policy: whether this host's sidecars decide by one and the same, and can go on doing so.
 
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 enum PolicyChecks {
     static func findings(_ paths: MeshPaths) -> [Finding] {

@@ -1,7 +1,11 @@
 // What the network around this host permits: whether others can connect to it, and how its workloads are called where
 // they can't.
 
+import HostClient
+import HostSupport
+import Identity
 import SidecarProtocol
+import Workloads
 
 enum ReachChecks {
     /// Nothing where no other host is met.

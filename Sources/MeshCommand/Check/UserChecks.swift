@@ -1,6 +1,7 @@
 // What `user: root` needs of an ordinary user: a range of ids, and the programs that map it.
 
 import Glibc
+import HostSupport
 
 enum UserChecks {
     static func findings() -> [Finding] { [range()] }

@@ -1,7 +1,11 @@
 import ArgumentParser
+import ConfigFiles
+import Deployments
+import HostSupport
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct ConfigCheck: Verb {
     static let configuration = CommandConfiguration(
@@ -33,7 +37,7 @@ struct ConfigCheck: Verb {
     /// What the file is, in words that end with its being fine.
     private func check() throws(ConfigurationFailure) -> (String, notes: [ConfigurationProblem]) {
         let file = source.file
-        let bytes = try ConfigurationSource.content(file, atMost: Limits.policyBytesMaximum)
+        let bytes = try ConfigurationCompiler.content(file, atMost: Limits.policyBytesMaximum)
         switch ConfigurationKind(bytes) {
         case .workload:
             let compiled = try ConfigurationCompiler.compile(

@@ -1,6 +1,8 @@
 import ArgumentParser
+import ConfigFiles
+import HostSupport
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct ConfigCompile: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,5 +1,7 @@
 import ArgumentParser
-import SidecarProtocol
+import ConfigFiles
+import HostSupport
+import Workloads
 
 struct ConfigCompileNode: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -16,7 +18,7 @@ struct ConfigCompileNode: ParsableCommand {
     var file: String
 
     func run() throws {
-        let bytes = try ConfigurationSource.content(file)
+        let bytes = try ConfigurationCompiler.content(file)
         try StandardOutput.write(try NodeConfigurationCompiler.compile(bytes, file: file).encoded())
     }
 }

@@ -1,6 +1,9 @@
 import ArgumentParser
+import ConfigFiles
+import HostSupport
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct ConfigPrint: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,7 +1,10 @@
 import ArgumentParser
+import ConfigFiles
+import HostClient
+import HostSupport
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct DomainOption: ParsableArguments {
     @Option(
@@ -28,20 +31,7 @@ struct ConfigurationSource: ParsableArguments {
     static func compile(
         _ file: String, _ trustDomain: String?
     ) throws(ConfigurationFailure) -> CompiledConfiguration {
-        try ConfigurationCompiler.compile(try content(file), file: file, trustDomain: trustDomain)
-    }
-
-    static func content(
-        _ file: String, atMost maximum: Int = Limits.configurationBytesMaximum
-    ) throws(ConfigurationFailure) -> [UInt8] {
-        do throws(Complaint) {
-            // One byte more than may be read tells a file at the limit from a longer one.
-            let limit = maximum + 1
-            return file == "-"
-                ? try FileContent.standardInput(atMost: limit) : try FileContent.read(file, atMost: limit)
-        } catch {
-            let problem = ConfigurationProblem(line: 1, error.what, fix: error.fix)
-            throw ConfigurationFailure(file: file, problems: [problem])
-        }
+        try ConfigurationCompiler.compile(
+            try ConfigurationCompiler.content(file), file: file, trustDomain: trustDomain)
     }
 }

@@ -2,9 +2,13 @@
 // address, and whoever wrote it wants to know.
 
 import CLinuxShims
+import ConfigFiles
 import Glibc
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 enum EgressNotes {
     /// Refuses lines that can't have an effect. A launch goes on without them, since it did so always.

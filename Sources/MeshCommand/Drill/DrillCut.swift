@@ -1,6 +1,9 @@
 import ArgumentParser
+import HostClient
+import HostSupport
 import Primitives
-import SidecarProtocol
+import SidecarLogic
+import Workloads
 
 struct DrillNoun: ParsableCommand {
     static let configuration = CommandConfiguration(

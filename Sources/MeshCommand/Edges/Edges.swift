@@ -1,4 +1,7 @@
 import ArgumentParser
+import HostClient
+import HostSupport
+import Inspection
 
 struct Edges: Verb {
     static let configuration = CommandConfiguration(
@@ -43,7 +46,7 @@ struct Edges: Verb {
     func answer() throws -> Answer {
         var table = EdgeTable()
         let own = HostReports(paths: options.place.paths)
-        var view = try DomainView(hosts, own.paths, about: workload) { own.knows(workload ?? "") }
+        var view = try DomainView(hosts.value, own.paths, about: workload) { own.knows(workload ?? "") }
         let files = records.files(own.paths).filter { own.isShown($0.workload, named: false) }
         var reports = view.includesOwn ? [try own.edges(in: files)] : []
         reports += try view.gatherOthers(HostQuery(kind: .edges)).map(\.report)

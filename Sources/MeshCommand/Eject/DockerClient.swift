@@ -1,6 +1,8 @@
 // The program `docker`, and with it whichever engine the user's own settings lead to.
 
 import Glibc
+import HostSupport
+import Images
 
 struct DockerClient {
     private let command: [String]

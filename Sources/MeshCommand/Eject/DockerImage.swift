@@ -1,8 +1,10 @@
 // One of mesh's images, handed to docker as the archive that `docker save` would write. Its layers are read where they lie.
 
 import Glibc
+import HostSupport
+import Images
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct DockerImage {
     let name: ImageName
@@ -47,8 +49,8 @@ struct DockerImage {
             "Config": .text("config.json"), "RepoTags": .list(tags.map(JSON.text)),
             "Layers": .list(layers.map(JSON.text)),
         ])
-        try ComposeNeeds.write(Array("[\(manifest)]".utf8), to: scratch + "/manifest.json")
-        try ComposeNeeds.write(
+        try FileContent.write(Array("[\(manifest)]".utf8), to: scratch + "/manifest.json")
+        try FileContent.write(
             Array("\(DockerImage.completed(document.configuration, image))".utf8),
             to: scratch + "/config.json")
         try docker.feed(

@@ -8,7 +8,8 @@
 //   being filled, so that a later run never takes half a copy for a whole one.
 
 import Applications
-import SidecarProtocol
+import HostSupport
+import Images
 
 struct DockerVolumes {
     enum State { case missing, current, other }

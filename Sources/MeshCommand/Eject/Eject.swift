@@ -8,10 +8,15 @@
 
 import Applications
 import ArgumentParser
+import Deployments
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
+import Volumes
+import Workloads
 
 struct Eject: Verb {
     static let configuration = CommandConfiguration(
@@ -147,7 +152,7 @@ private struct Ejection {
     }
 
     private static func lock(_ folder: String) throws(Complaint) -> Int32 {
-        try KeyFiles.makeFolder(ComposeFolder.folder(of: folder))
+        try KeyFiles.makeFolder(FilePath.folder(of: folder))
         try KeyFiles.makeFolder(folder)
         let file = Glibc.open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard flock(file, LOCK_EX | LOCK_NB) == 0 else {

@@ -1,10 +1,16 @@
 // All that mesh has of a compose project: its services, their images and their volumes, and the things that docker won't get.
 
 import Applications
+import Deployments
 import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
 import Placement
 import Primitives
-import SidecarProtocol
+import Volumes
+import Workloads
 
 struct EjectedVolume {
     /// Where an instance has a volume that the file doesn't name.
@@ -46,7 +52,7 @@ struct EjectedProject {
         (plan, name, paths, self.isLocal) = (
             compose.plan, compose.plan.project.dockerName, place.paths, isLocal
         )
-        if let runner = try RunnerClient.ofKept(place) {
+        if let runner = try RunnerClient.ofKept(place.value) {
             domain = try DomainHosts(runner)
             try domain?.waitUntilHeard()
             groups = try domain?.groups() ?? []

@@ -1,8 +1,10 @@
 import ArgumentParser
 import CLinuxShims
 import Glibc
-import SidecarProtocol
+import HostClient
+import HostSupport
 import SystemIO
+import Workloads
 
 struct Exec: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -86,16 +88,12 @@ struct Exec: ParsableCommand {
         } catch let complaint as Complaint {
             throw Complaint(
                 complaint.what, fix: complaint.fix,
-                exitCode: complaint.exitCode == 1 ? Exec.ownFailure : complaint.exitCode)
+                exitCode: complaint.exitCode == 1 ? OrderedRun.ownFailure : complaint.exitCode)
         }
     }
 
-    static let ownFailure: Int32 = 125
-    /// Names the descriptor of an order from another host (`ProgramServer`).
-    static let orderVariable = "MESH_EXEC_ORDER"
-
     private static func passedVariables() -> [[UInt8]] {
-        guard let file = getenv(orderVariable).flatMap({ Int32(String(cString: $0)) }),
+        guard let file = getenv(OrderedRun.orderVariable).flatMap({ Int32(String(cString: $0)) }),
             lseek(file, 0, SEEK_SET) == 0
         else { return [] }
         defer { close(file) }

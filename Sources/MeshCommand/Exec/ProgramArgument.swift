@@ -1,6 +1,8 @@
 // A program in place of a workload, as `mesh ps` lists it below that: a service in another one's network, or a Pod's container.
 
-import SidecarProtocol
+import HostClient
+import Identity
+import Workloads
 
 enum ProgramArgument {
     /// The workload and the program that `NAME` or `NAMESPACE/NAME` means; nil where a workload has the name, or no single

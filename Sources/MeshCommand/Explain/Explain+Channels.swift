@@ -1,6 +1,10 @@
 // Who may hear what a workload publishes on one channel.
 
+import HostClient
+import HostSupport
+import Identity
 import SidecarProtocol
+import Workloads
 
 extension Explain {
     typealias Ends = (known: [ExplainedEnd], silent: [String])

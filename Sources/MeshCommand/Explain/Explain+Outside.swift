@@ -1,6 +1,9 @@
 // Whether clients from outside the mesh may reach a workload, by the published ports that lead to it.
 
+import HostClient
+import Identity
 import SidecarProtocol
+import Workloads
 
 extension Explain {
     /// - Parameter instances: all that run here.

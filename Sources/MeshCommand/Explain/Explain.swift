@@ -1,7 +1,12 @@
 import ArgumentParser
 import CLinuxShims
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct Explain: Verb {
     static let configuration = CommandConfiguration(
@@ -87,22 +92,9 @@ struct Explain: Verb {
     static func ends(
         _ instances: [Instance], _ policy: CompiledPolicy?
     ) -> (known: [ExplainedEnd], silent: [String]) {
-        let ends = told(by: instances).map { ExplainedEnd(told: $0, policy) }
+        let ends = HostReports.told(by: instances).map { ExplainedEnd(told: $0, policy) }
         let silent = zip(instances, ends).filter { $1 == nil }.map { "\($0.0.workload) (\($0.0.label))" }
         return (ends.compactMap { $0 }, silent)
-    }
-
-    /// One for each instance, as `ExplainedEnd` reads it.
-    static func told(by instances: [Instance]) -> [JSON] {
-        let configurations = AdminClient.ask(instances.map { ($0.socket, .get("/config")) })
-        let certificates = AdminClient.ask(instances.map { ($0.socket, .get("/certificates")) })
-        return instances.indices.map { index in
-            .object([
-                "instance": .text(instances[index].id), "status": instances[index].report,
-                "config": (try? configurations[index].get())?.json ?? .null,
-                "leaf": (try? certificates[index].get())?.json?["leaf"] ?? .null,
-            ])
-        }
     }
 
     /// As the userland stack asks the kernel, which sends nothing for it.

@@ -1,7 +1,11 @@
 // Whether a flow, or a message on a channel, would be allowed, as both of its ends decide it. Pure: from what they told.
 
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 /// One running instance of an end, and what it decides by.
 struct ExplainedEnd {

@@ -1,7 +1,12 @@
 // The ends of a flow that don't run on this host: those on other hosts, and callers that have ended.
 
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct OtherEnds {
     private let options: ViewOptions
@@ -33,7 +38,7 @@ struct OtherEnds {
     }
 
     private mutating func reports(about name: String) throws -> [JSON] {
-        var view = try DomainView(options, paths, about: name) {
+        var view = try DomainView(options.value, paths, about: name) {
             name == PolicySubject.outside?.workload.description
         }
         defer { warning = view.warning }

@@ -1,6 +1,8 @@
 import ArgumentParser
 import Glibc
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Inspection
 
 struct Flows: Verb {
     static let configuration = CommandConfiguration(
@@ -63,7 +65,7 @@ struct Flows: Verb {
 
     private func view() throws -> DomainView {
         let paths = options.place.paths
-        return try DomainView(hosts, paths, about: workload) {
+        return try DomainView(hosts.value, paths, about: workload) {
             HostReports(paths: paths).knows(workload ?? "")
         }
     }
@@ -105,27 +107,5 @@ struct Flows: Verb {
             table.add(flow, seenBy: told.map(\.teller))
         }
         return table.text
-    }
-}
-
-/// Follows the records files: what sidecars append, and files that are new.
-struct FlowWatch {
-    private let reports: HostReports
-    private let workload: String?
-    /// How far each file was read.
-    private var offsets: [String: Int] = [:]
-
-    init(paths: MeshPaths, workload: String?, covers: @escaping (String) -> Bool = { _ in true }) {
-        (reports, self.workload) = (HostReports(paths: paths, covers: covers), workload)
-        for file in StoredRecords.all(in: paths) { offsets[file.path] = FileStatus(file.path)?.size ?? 0 }
-    }
-
-    /// Those that were written since the last call.
-    mutating func records() -> [JSON] {
-        reports.records(workload).filter { !$0.isRotated }.flatMap { file in
-            let (flows, end) = file.lines(from: offsets[file.path] ?? 0, atMost: 4 << 20)
-            offsets[file.path] = end
-            return flows.map { $0.json(toldBy: file.workload, file.instance) }
-        }
     }
 }

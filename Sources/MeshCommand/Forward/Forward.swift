@@ -1,7 +1,9 @@
 import ArgumentParser
 import CLinuxShims
 import Glibc
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Identity
 
 struct Forward: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,11 @@
 // How the sidecar of `mesh forward` sees its callees: whether they are there and take it, and what they refused since.
 
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 import SidecarProtocol
+import Workloads
 
 struct ForwardStanding {
     let instance: Instance

@@ -1,7 +1,11 @@
 import ArgumentParser
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct History: Verb {
     static let configuration = CommandConfiguration(

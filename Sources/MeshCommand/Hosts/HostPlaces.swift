@@ -1,8 +1,11 @@
 // Where other hosts find this one.
 
 import Glibc
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 enum HostPlaces {
     /// An address or a name, with or without a port.

@@ -8,8 +8,12 @@
 //
 //   Each step can be repeated, and the root ends last: a removal that was cut short is finished by the same command.
 
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct HostRemoval {
     let host: KnownHost
@@ -23,7 +27,7 @@ struct HostRemoval {
     /// - Parameter isForced: `--take-over`.
     init(_ name: String, _ paths: MeshPaths, isForced: Bool) throws(Complaint) {
         (self.paths, self.isForced) = (paths, isForced)
-        _ = try HostsList.hosts(paths)
+        _ = try NodeQuestion.hosts(paths)
         guard let managers = try DomainManagers(paths) else {
             throw Complaint("no host \(name) is known here", fix: "see mesh hosts")
         }

@@ -1,4 +1,7 @@
 import ArgumentParser
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
 
@@ -24,10 +27,10 @@ struct HostsAccept: Verb {
 
     func answer() throws -> Answer {
         let (name, code, paths) = (name.lowercased(), code.lowercased(), options.place.paths)
-        _ = try RunningNode(options.place)
+        _ = try RunningNode(options.place.value)
         try IssuerLink.ask(.confirm(code: code), paths)
         // A reload has the node offer its neighbours' statements again.
-        _ = try RunningNode(options.place)
+        _ = try RunningNode(options.place.value)
         var found: ManagerStatement?
         _ = DomainManagers.wait(paths, seconds: 15) { roster in
             found = roster.managers.first { $0.code == code }

@@ -1,7 +1,13 @@
 import ArgumentParser
 import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
 import Primitives
 import SidecarProtocol
+import Volumes
+import Workloads
 
 struct HostsBackup: Verb {
     static let configuration = CommandConfiguration(
@@ -88,7 +94,7 @@ struct HostsBackup: Verb {
         let run = try InsideRun.run(
             ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs", "--file", "-"] + words,
             through: ToolRun.Pipe(STDOUT_FILENO) { (pipe) throws(Complaint) in
-                while case let piece = SealedFile.read(pipe, PassphraseSeal.pieceBytesMaximum), !piece.isEmpty
+                while case let piece = Sockets.read(pipe, PassphraseSeal.pieceBytesMaximum), !piece.isEmpty
                 {
                     try sealed.write(piece)
                 }
@@ -123,7 +129,7 @@ struct HostsBackup: Verb {
         guard let issuer = files.issuer, !isShared || geteuid() == 0,
             let key = DiscoveryKey(try KeyFiles.key(paths.discoveryKeyFile).withUnsafeBytes { Array($0) })
         else { throw Complaint("this user can't read the keys of this host", fix: "do it as root") }
-        let own = (try? HostsList.hosts(paths))?.first(where: \.isOwn) ?? savedHost(issuer, paths)
+        let own = (try? NodeQuestion.hosts(paths))?.first(where: \.isOwn) ?? savedHost(issuer, paths)
         let file = paths.nodeConfigurationFile
         return BackupLabel(
             made: KeyFiles.now(),

@@ -1,6 +1,12 @@
 import ArgumentParser
+import Deployments
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Volumes
+import Workloads
 
 struct HostsNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -30,7 +36,7 @@ struct HostsList: Verb {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
-        let hosts = try HostsList.hosts(options.place.paths)
+        let hosts = try NodeQuestion.hosts(options.place.paths)
         let managers = try DomainManagers(options.place.paths)
         let balance = HostBalance(options.place.paths)
         if options.json { return Answer(text: "\(HostsList.json(hosts, managers, balance))\n") }
@@ -57,23 +63,6 @@ struct HostsList: Verb {
         return Answer(
             text: table.text + clocks + internet
                 + (managers?.wayOut.map { "no manager answers: \($0)\n" } ?? ""))
-    }
-
-    static func hosts(_ paths: MeshPaths) throws(Complaint) -> [KnownHost] {
-        guard let client = try NodeQuestion(paths) else {
-            throw Complaint("no node runs here", fix: "see mesh node status")
-        }
-        client.send(.hosts)
-        while true {
-            switch client.receive(within: 5) {
-            case .message(.hosts(let hosts)): return hosts
-            case .message: continue
-            case .end, .silence, .malformed:
-                throw Complaint(
-                    "the node doesn't answer, or is of an older version",
-                    fix: "end it (mesh node stop), and try again")
-            }
-        }
     }
 
     private static func json(_ hosts: [KnownHost], _ managers: DomainManagers?, _ balance: HostBalance)

@@ -5,9 +5,14 @@
 
 import ArgumentParser
 import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct HostsRestore: Verb {
     static let configuration = CommandConfiguration(
@@ -45,9 +50,9 @@ struct HostsRestore: Verb {
         notes += try HostsRestore.writeNodeFile(label, paths)
 
         // A first runner moves this user's node, and so comes before it.
-        _ = try RunnerClient.ofKept(options.place)
+        _ = try RunnerClient.ofKept(options.place.value)
         DomainPart.takeAgain(options.place)
-        let node = try RunningNode(options.place)
+        let node = try RunningNode(options.place.value)
         let isAlone = label.nodeFile.isEmpty
         let isLinked = try isAlone || node.isLinked(within: 10)
         if !isAlone, let advice = NodeUnit(paths).enable() { notes.append(advice) }

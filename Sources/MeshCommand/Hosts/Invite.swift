@@ -1,6 +1,12 @@
 import ArgumentParser
+import ConfigFiles
+import Deployments
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct Invite: Verb {
     static let configuration = CommandConfiguration(
@@ -73,14 +79,14 @@ struct Invite: Verb {
                 "a join token is valid for ten minutes at most, not for \(ttl)", fix: "leave --ttl out")
         }
         // A first runner moves this user's node, and so comes before that is asked.
-        if !patterns.isEmpty { _ = try? RunnerClient.started(options.place) }
+        if !patterns.isEmpty { _ = try? RunnerClient.started(options.place.value) }
         let paths = options.place.paths
         let listening = try ListeningPort(paths, wished: port)
         let named = try addresses.map { (text) throws(Complaint) in
             try HostPlaces.read(text, port: port ?? listening.port)
         }
         try listening.write()
-        let node = try RunningNode(options.place)
+        let node = try RunningNode(options.place.value)
         try DomainManagers.refuseUnlessManager(paths)
         let secret = try Invite.secret()
         let order = HostOrder.invite(
@@ -97,7 +103,8 @@ struct Invite: Verb {
         let code = InvitationCode(places: places, bundle: bundle, secret: secret)
         var answer = answer(code, bundle, patterns, life)
         if !patterns.isEmpty {
-            answer.warning += Sharing.afterInvitation(options.place).map { Table.visible($0) + "\n" }.joined()
+            answer.warning += Sharing.afterInvitation(options.place.value).map { Table.visible($0) + "\n" }
+                .joined()
         }
         return answer
     }
@@ -157,7 +164,7 @@ struct Invite: Verb {
     }
 
     private func takeBack() throws -> Answer {
-        _ = try RunningNode(options.place)
+        _ = try RunningNode(options.place.value)
         try DomainManagers.refuseUnlessManager(options.place.paths)
         try IssuerLink.ask(.endInvitations, options.place.paths)
         return Answer(

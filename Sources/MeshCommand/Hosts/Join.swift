@@ -1,7 +1,11 @@
 import ArgumentParser
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct Join: Verb {
     static let configuration = CommandConfiguration(
@@ -91,7 +95,7 @@ struct Join: Verb {
         try DomainChange.write(grant, secret, paths)
         try kept.moveIn(options.place)
         try listening.write(seeds: [call.place.description])
-        let node = try RunningNode(options.place)
+        let node = try RunningNode(options.place.value)
         let isLinked = try node.isLinked(within: 10)
         let isReachable = isLinked ? try node.isReachable(within: 4) : nil
         let operates = isLinked && grant.issuer.names.contains(.everything) && Join.hasKeys(paths, within: 4)

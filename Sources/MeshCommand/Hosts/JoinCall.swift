@@ -2,6 +2,9 @@
 // knows the code.
 
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO

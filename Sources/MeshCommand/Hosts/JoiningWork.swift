@@ -1,8 +1,13 @@
 // The work of a host that joins another domain. Its identities change, so it ends first. Afterwards it starts again,
 // unless the domain has the name. On a host that may operate the domain it becomes the domain's, as an inviting host's does.
 
+import Deployments
+import HostClient
+import HostSupport
+import Identity
 import Primitives
-import SidecarProtocol
+import Volumes
+import Workloads
 
 struct JoiningWork {
     private let place: PlaceOptions
@@ -12,7 +17,7 @@ struct JoiningWork {
 
     init(_ place: PlaceOptions) throws {
         self.place = place
-        let works = try RunnerClient.ofKept(place).map { try DomainHosts(own: $0).placed().works } ?? []
+        let works = try RunnerClient.ofKept(place.value).map { try DomainHosts(own: $0).placed().works } ?? []
         managed = works.filter(\.isWanted).map(\.workload)
     }
 
@@ -24,7 +29,7 @@ struct JoiningWork {
             "mesh: ending \(list) for the change of identities; mesh restart starts any that stay stopped\n"
         )
         stopped = names
-        let own = DomainHosts(own: try RunnerClient.started(place))
+        let own = DomainHosts(own: try RunnerClient.started(place.value))
         var outcomes = ManagedOutcomes()
         try OrderChange.stop.carryOut(names, own, &outcomes)
         try own.waitUntilEnded(managed)
@@ -36,7 +41,7 @@ struct JoiningWork {
         guard !stopped.isEmpty else { return "" }
         defer { stopped = [] }
         do {
-            let own = DomainHosts(own: try RunnerClient.started(place))
+            let own = DomainHosts(own: try RunnerClient.started(place.value))
             let taken = try OwnedNames.ofDomain(own.runner)
             var (outcomes, names) = (ManagedOutcomes(), [WorkloadName]())
             for name in stopped {

@@ -1,8 +1,11 @@
 // The port at which other hosts connect to this one, and its line in the node's config file.
 
 import Glibc
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct ListeningPort {
     let port: UInt16
@@ -60,29 +63,5 @@ struct ListeningPort {
 
     func write(seeds: [String] = []) throws(Complaint) {
         try NodeFile.add(listen: listen.map { [$0] } ?? [], seeds: seeds, to: file)
-    }
-}
-
-/// A socket's address, for the calls that want one.
-struct SocketName {
-    private var bytes = [UInt8](repeating: 0, count: 28)
-    private let count: Int
-
-    init(_ endpoint: Endpoint) {
-        let isIPv4 = endpoint.address.isIPv4
-        count = isIPv4 ? 16 : 28
-        withUnsafeBytes(of: sa_family_t(isIPv4 ? AF_INET : AF_INET6)) {
-            bytes.replaceSubrange(0..<2, with: $0)
-        }
-        bytes[2] = UInt8(endpoint.port >> 8)
-        bytes[3] = UInt8(truncatingIfNeeded: endpoint.port)
-        let start = isIPv4 ? 4 : 8
-        bytes.replaceSubrange(start..<(start + endpoint.address.bytes.count), with: endpoint.address.bytes)
-    }
-
-    func with<Result>(_ body: (UnsafePointer<sockaddr>, socklen_t) -> Result) -> Result {
-        bytes.withUnsafeBytes {
-            body($0.baseAddress!.assumingMemoryBound(to: sockaddr.self), socklen_t(count))
-        }
     }
 }

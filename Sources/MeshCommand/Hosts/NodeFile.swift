@@ -1,8 +1,12 @@
 // The node's config file, as `mesh invite` and `mesh join` change it: a line of their own, the others as they are.
 
+import ConfigFiles
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 enum NodeFile {
     /// An empty one where there is no file.

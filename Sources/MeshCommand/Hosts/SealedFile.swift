@@ -2,7 +2,9 @@
 
 import ArgumentParser
 import Glibc
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Identity
 
 struct PassphraseOptions: ParsableArguments {
     @Option(
@@ -61,7 +63,7 @@ final class SealedFile {
             throw Complaint("\(path) can't be read: \(errorText(errno))", fix: "check its name")
         }
         do {
-            let header = SealedFile.read(descriptor, PassphraseSeal.headerByteCount)
+            let header = Sockets.read(descriptor, PassphraseSeal.headerByteCount)
             guard PassphraseSeal.isHeader(header) else {
                 throw Complaint("\(path) is no backup of a host", fix: "name a file of mesh hosts backup")
             }
@@ -91,20 +93,8 @@ final class SealedFile {
 
     /// Empty at the end; nil where the passphrase is another, or the file is damaged.
     func next() -> [UInt8]? {
-        PassphraseSeal.length(SealedFile.read(descriptor, 4)).flatMap {
-            seal.open(SealedFile.read(descriptor, $0))
-        }
-    }
-
-    /// Fewer bytes only at the end, or after an error.
-    static func read(_ descriptor: Int32, _ count: Int) -> [UInt8] {
-        [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
-            while filled < count {
-                let more = Glibc.read(descriptor, buffer.baseAddress! + filled, count - filled)
-                if more < 0, errno == EINTR { continue }
-                guard more > 0 else { return }
-                filled += more
-            }
+        PassphraseSeal.length(Sockets.read(descriptor, 4)).flatMap {
+            seal.open(Sockets.read(descriptor, $0))
         }
     }
 }

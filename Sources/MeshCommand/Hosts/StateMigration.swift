@@ -3,8 +3,11 @@
 
 import ArgumentParser
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct StateMigration {
     private struct Kept {

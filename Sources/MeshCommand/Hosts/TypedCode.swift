@@ -1,6 +1,7 @@
 // The code as it reaches this command: in one word or several, whole or with the rest on the next lines.
 
 import Glibc
+import HostSupport
 import SidecarProtocol
 
 enum TypedCode {

@@ -1,6 +1,8 @@
 // What sidecars say of their certificates (`GET /identity`), and the order to renew them.
 
 import Glibc
+import HostClient
+import HostSupport
 
 struct IdentityFailure: Error {
     let text: String

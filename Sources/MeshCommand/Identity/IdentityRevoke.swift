@@ -1,6 +1,10 @@
 import ArgumentParser
+import ConfigFiles
+import HostClient
+import HostSupport
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct IdentityRevoke: Verb {
     static let configuration = CommandConfiguration(

@@ -1,5 +1,7 @@
 import ArgumentParser
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Workloads
 
 struct IdentityShow: Verb {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,8 @@
 import ArgumentParser
 import Glibc
-import SidecarProtocol
+import HostSupport
+import Images
+import Workloads
 
 struct ImageImport: Verb {
     static let configuration = CommandConfiguration(

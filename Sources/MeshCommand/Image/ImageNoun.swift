@@ -1,5 +1,7 @@
 import ArgumentParser
-import SidecarProtocol
+import HostSupport
+import Images
+import Workloads
 
 struct ImageNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -11,9 +13,6 @@ struct ImageNoun: ParsableCommand {
 }
 
 extension StoredImage {
-    /// As people write it.
-    var title: String { (try? ImageName(parsing: name))?.familiar ?? name }
-
     var json: JSON {
         .object([
             "name": .text(name), "digest": .text(digest), "bytes": .number(Int(clamping: bytes)),

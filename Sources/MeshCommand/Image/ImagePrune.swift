@@ -1,5 +1,8 @@
 import ArgumentParser
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Images
+import Workloads
 
 struct ImagePrune: Verb {
     static let configuration = CommandConfiguration(

@@ -1,5 +1,8 @@
 import ArgumentParser
-import SidecarProtocol
+import Deployments
+import HostSupport
+import Images
+import Workloads
 
 struct ImagePull: Verb {
     static let configuration = CommandConfiguration(
@@ -35,13 +38,5 @@ struct ImagePull: Verb {
         // What has come of one that broke off stays for the next time.
         if !outcomes.hasFailed { try store.clean() }
         return outcomes.answer(json: options.json)
-    }
-}
-
-enum ImageArgument {
-    static func name(_ text: String) throws(Complaint) -> ImageName {
-        do throws(ConfigurationError) { return try ImageName(parsing: text) } catch {
-            throw Complaint(error.what, fix: error.fix, exitCode: 64)
-        }
     }
 }

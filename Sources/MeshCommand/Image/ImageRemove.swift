@@ -1,5 +1,7 @@
 import ArgumentParser
-import SidecarProtocol
+import HostSupport
+import Images
+import Workloads
 
 struct ImageRemove: Verb {
     static let configuration = CommandConfiguration(

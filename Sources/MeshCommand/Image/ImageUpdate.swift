@@ -6,9 +6,14 @@
 //   would send them. The name goes to the new image only once that has proved itself, so other workloads never get one that failed.
 
 import ArgumentParser
+import Deployments
 import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct ImageUpdate: Verb {
     static let configuration = CommandConfiguration(
@@ -25,7 +30,7 @@ struct ImageUpdate: Verb {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
-        guard let runner = try RunnerClient.ofKept(options.place) else {
+        guard let runner = try RunnerClient.ofKept(options.place.value) else {
             throw Complaint("no workload is managed here", fix: "mesh apply FILE keeps a program running")
         }
         var scopes: [WorkloadName: DomainHosts] = [:]

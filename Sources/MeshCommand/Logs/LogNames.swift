@@ -1,6 +1,7 @@
 // The workloads that the arguments of `mesh logs` mean.
 
-import SidecarProtocol
+import HostSupport
+import Workloads
 
 struct LogNames {
     /// For `LogSelection`.

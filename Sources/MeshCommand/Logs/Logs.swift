@@ -1,7 +1,13 @@
 import ArgumentParser
+import ConfigFiles
+import Deployments
 import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct Logs: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -67,7 +73,7 @@ struct Logs: ParsableCommand {
     func run() throws {
         let paths = options.place.paths
         _ = try grep.map { try LogFilter($0, ignoresCase: ignoreCase) }
-        var view = try DomainView(knowing: hosts, paths)
+        var view = try DomainView(knowing: hosts.value, paths)
         let running = Instance.folders(in: paths).map {
             Instance(folder: $0, status: .failure(.gone)).workload
         }

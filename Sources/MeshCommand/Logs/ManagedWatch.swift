@@ -1,7 +1,11 @@
 // Whether `mesh logs -f` goes on while no log is written: a kept workload may be starting again, or moving to another host.
 
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 import Placement
-import SidecarProtocol
+import Workloads
 
 struct ManagedWatch {
     private let selection: LogSelection

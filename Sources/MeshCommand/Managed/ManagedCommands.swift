@@ -1,6 +1,7 @@
 // Commands about workloads that were applied: stop, restart, rm and rollback.
 
 import ArgumentParser
+import HostSupport
 
 struct Stop: Verb {
     static let configuration = CommandConfiguration(

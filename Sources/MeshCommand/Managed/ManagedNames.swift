@@ -1,6 +1,10 @@
 import ArgumentParser
+import Deployments
 import Glibc
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Identity
+import Workloads
 
 /// The workloads that an order is for.
 struct ManagedNames: ParsableArguments {

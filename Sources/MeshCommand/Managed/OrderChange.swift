@@ -1,8 +1,12 @@
 // A change of the orders about some workloads, wherever those run: their end, another start, or the way back.
 
+import Deployments
+import HostClient
+import HostSupport
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 enum OrderChange {
     case stop, restart, remove, rollback
@@ -11,7 +15,7 @@ enum OrderChange {
     private static let togetherSpan = MonotonicTime.Span.seconds(5)
 
     func run(_ subjects: ManagedNames, _ options: ReportOptions) throws -> Answer {
-        guard let runner = try RunnerClient.ofKept(options.place) else {
+        guard let runner = try RunnerClient.ofKept(options.place.value) else {
             throw Complaint("no workload is managed here", fix: "mesh apply FILE keeps a program running")
         }
         let (own, domain) = (DomainHosts(own: runner), try DomainHosts(runner))

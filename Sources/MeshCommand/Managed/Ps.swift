@@ -1,7 +1,12 @@
 import ArgumentParser
+import Deployments
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct Ps: Verb {
     static let configuration = CommandConfiguration(
@@ -20,7 +25,7 @@ struct Ps: Verb {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
-        guard let runner = try RunnerClient.ofKept(options.place) else {
+        guard let runner = try RunnerClient.ofKept(options.place.value) else {
             return Answer(
                 text: options.json
                     ? "\(JSON.object(["workloads": .list([])]))\n"
@@ -43,7 +48,7 @@ struct Ps: Verb {
         let domain = (try? DomainHosts(runner)) ?? nil
         let waiting = domain.flatMap { try? WaitingWork.all($0) } ?? []
         let list = try WorkloadList([DomainHosts(own: runner)] + [domain].compactMap { $0 })
-        let view = try DomainView(knowing: hosts, runner.paths, by: domain)
+        let view = try DomainView(knowing: hosts.value, runner.paths, by: domain)
         let rows = PsRow.all(list, in: view)
         let exitCode: Int32 = !waiting.isEmpty || rows.contains(where: \.isTroubled) ? 1 : 0
         func programs(_ row: PsRow) -> [ProgramStanding] {

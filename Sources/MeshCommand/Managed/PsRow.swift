@@ -1,9 +1,14 @@
 // One instance in `mesh ps`: of this host, as its runner tells it, or of another one, from that host's status.
 
+import Deployments
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct PsRow {
     var kept: ManagedWorkload

@@ -1,8 +1,12 @@
 // Names such as `shop/web.2` among the arguments of stop, restart, rm and rollback.
 
+import Deployments
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct SingleInstances {
     /// The arguments that mean whole workloads.

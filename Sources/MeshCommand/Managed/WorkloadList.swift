@@ -1,8 +1,11 @@
 // The rows of `mesh ps`: this host's instances, and the workloads that have none since they are stopped or wait.
 
+import Deployments
+import HostClient
+import HostSupport
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct WorkloadList {
     private(set) var rows: [ManagedWorkload] = []

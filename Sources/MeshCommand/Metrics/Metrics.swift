@@ -1,5 +1,8 @@
 import ArgumentParser
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Inspection
+import Workloads
 
 struct Metrics: Verb {
     static let configuration = CommandConfiguration(

@@ -1,5 +1,8 @@
 import ArgumentParser
+import HostClient
+import HostSupport
 import SidecarProtocol
+import Workloads
 
 struct NodeReload: Verb {
     static let configuration = CommandConfiguration(

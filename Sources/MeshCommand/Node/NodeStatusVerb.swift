@@ -1,5 +1,9 @@
 import ArgumentParser
+import HostClient
+import HostSupport
+import Identity
 import SidecarProtocol
+import Workloads
 
 struct NodeStatusVerb: Verb {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,9 @@
+import Agent
 import ArgumentParser
 import CLinuxShims
 import Glibc
+import HostClient
+import HostSupport
 
 struct Page: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -39,12 +42,12 @@ struct Page: ParsableCommand {
     }
 
     private func listen() throws(Complaint) -> (listener: Int32, port: UInt16) {
-        let listener = BlobServer.listen(on: port ?? 0, address: INADDR_LOOPBACK)
+        let listener = Sockets.listen(on: port ?? 0, address: INADDR_LOOPBACK)
         guard listener >= 0 else {
             throw Complaint(
                 "127.0.0.1:\(port ?? 0) can't be listened on: \(errorText(errno))",
                 fix: "choose another --port, or leave it out")
         }
-        return (listener, BlobServer.port(of: listener))
+        return (listener, Sockets.port(of: listener))
     }
 }

@@ -1,6 +1,9 @@
 // The way that a session takes, for people: straight, called back, or through another host, and why.
 
+import HostClient
+import Identity
 import SidecarProtocol
+import Workloads
 
 struct PathText {
     /// Names of hosts by where they are, so that a relay has one.
@@ -8,7 +11,7 @@ struct PathText {
 
     /// - Parameter paths: whose node is asked; without one a relay is told by its address.
     init(_ paths: MeshPaths) {
-        let known = (try? HostsList.hosts(paths)) ?? []
+        let known = (try? NodeQuestion.hosts(paths)) ?? []
         hosts = Dictionary(
             known.flatMap { host in host.endpoints.map { ($0.description, host.name) } },
             uniquingKeysWith: { first, _ in first })

@@ -1,5 +1,7 @@
 import ArgumentParser
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Identity
 
 struct Ping: Verb {
     static let configuration = CommandConfiguration(

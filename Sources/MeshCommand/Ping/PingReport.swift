@@ -1,5 +1,7 @@
 // What one sidecar says of its way to another workload.
 
+import HostClient
+import HostSupport
 import Primitives
 
 struct PingReport {

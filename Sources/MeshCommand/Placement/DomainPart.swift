@@ -1,11 +1,15 @@
 // This host's part in what its domain's hosts decide together, when it changes its domain.
 
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import SidecarProtocol
+import Workloads
 
 enum DomainPart {
     static func leave(_ place: PlaceOptions) throws(Complaint) {
-        guard let runner = try RunnerClient.ofKept(place), try runner.takesPart() else { return }
+        guard let runner = try RunnerClient.ofKept(place.value), try runner.takesPart() else { return }
         let names = [WorkloadName.domainStore] + (try ImageHost.kept(runner))
         for name in names { _ = try runner.ask(.forget(name)) }
         try DomainHosts(own: runner).waitUntilEnded(names)
@@ -26,7 +30,8 @@ enum DomainPart {
 
     /// Where the host may run something of others. It joins without, too.
     static func takeAgain(_ place: PlaceOptions) {
-        guard DomainHosts.couldTakePart(place.paths), let runner = try? RunnerClient.started(place) else {
+        guard DomainHosts.couldTakePart(place.paths), let runner = try? RunnerClient.started(place.value)
+        else {
             return
         }
         _ = try? runner.ask(.takePart)

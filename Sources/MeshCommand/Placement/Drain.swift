@@ -1,7 +1,12 @@
 import ArgumentParser
 import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
 import Placement
-import SidecarProtocol
+import Volumes
+import Workloads
 
 struct Drain: Verb {
     static let configuration = CommandConfiguration(
@@ -55,7 +60,7 @@ struct Drain: Verb {
 
     func answer() throws -> Answer {
         if off { return try giveUp() }
-        let hosts = try DomainHosts.needed(options.place)
+        let hosts = try DomainHosts.needed(options.place.value)
         let before = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
         var answer = try HostDuty.set(host, .drained, options)
         var failures = try HostDuty.isAlive(host, hosts) ? try ExclusiveHome.empty(host, hosts) : []
@@ -148,7 +153,7 @@ struct Drain: Verb {
 
     /// By the operator's word nothing runs there any more, whatever it said last.
     private func giveUp() throws -> Answer {
-        let hosts = try DomainHosts.needed(options.place)
+        let hosts = try DomainHosts.needed(options.place.value)
         let hostStatus = try hosts.all().first { $0.hostStatus.host == host }?.hostStatus
         // One that was given up before may still have some that wait for it.
         if try !hosts.placed().works.contains(where: { $0.home == host }) {

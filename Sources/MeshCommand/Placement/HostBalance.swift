@@ -1,7 +1,9 @@
 // How the domain's work is spread over its living hosts, for `mesh hosts`.
 
+import HostClient
+import Identity
 import Placement
-import SidecarProtocol
+import Workloads
 
 struct HostBalance {
     /// Empty where this host takes no part in placing work.

@@ -2,8 +2,10 @@
 
 import ArgumentParser
 import Glibc
+import HostClient
+import HostSupport
 import Placement
-import SidecarProtocol
+import Workloads
 
 struct Cordon: Verb {
     static let configuration = CommandConfiguration(
@@ -43,7 +45,7 @@ struct Label: Verb {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
-        let hosts = try DomainHosts.needed(options.place)
+        let hosts = try DomainHosts.needed(options.place.value)
         let hostStatus = try HostDuty.hostStatus(of: host, hosts)
         var known = hostStatus.labels
         for label in labels {
@@ -67,26 +69,18 @@ struct Label: Verb {
     }
 }
 
-enum HostDuty {
-    static func hostStatus(of name: String, _ hosts: DomainHosts) throws -> HostStatus {
-        let all = try hosts.all()
-        guard let host = all.first(where: { $0.hostStatus.host == name }) else {
-            throw Complaint(
-                "no host \"\(name)\" takes part",
-                fix: "there are \(all.map(\.hostStatus.host).joined(separator: ", "))")
-        }
-        return host.hostStatus
-    }
-
+extension HostDuty {
     /// Until the host itself says so, or doesn't answer.
     static func set(_ name: String, _ duty: HostStatus.Duty, _ options: ReportOptions) throws -> Answer {
-        let hosts = try DomainHosts.needed(options.place)
+        let hosts = try DomainHosts.needed(options.place.value)
         // One that was given up while it was only cut off takes part again by this order.
         let former = try hosts.placed().formerHosts.compactMap { try? HostStatus(canonical: $0) }.first {
             $0.host == name
         }
         try hosts.send(
-            .host(name, duty: duty.rawValue, labels: try (former ?? hostStatus(of: name, hosts)).labels))
+            .host(
+                name, duty: duty.rawValue, labels: try (former ?? HostDuty.hostStatus(of: name, hosts)).labels
+            ))
         var isDone = false
         for _ in 0..<500 where !isDone {
             isDone = try hosts.all().contains { $0.hostStatus.host == name && $0.hostStatus.duty == duty }
@@ -99,24 +93,5 @@ enum HostDuty {
                     "\(JSON.object(["host": .text(name), "duty": .text(duty.rawValue), "done": .bool(isDone)]))\n"
             )
             : Answer(text: "\(name): \(text)\n")
-    }
-
-    static func isAlive(_ name: String, _ hosts: DomainHosts) throws -> Bool {
-        try hosts.all().contains { $0.hostStatus.host == name && $0.isAlive }
-    }
-
-    /// What runs there; of a host that doesn't answer, what runs nowhere else.
-    static func left(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
-        let claims = try claims(of: host, hosts)
-        guard try !isAlive(host, hosts) else {
-            return claims.filter { hosts.scope == .domain || !IdentityPattern.meshOwn.matches($0) }
-        }
-        let elsewhere = Set(
-            try hosts.all().filter(\.isAlive).flatMap { $0.hostStatus.claims.keys.map(\.workload) })
-        return claims.filter { !elsewhere.contains($0) && !IdentityPattern.meshOwn.matches($0) }
-    }
-
-    static func claims(of host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
-        Set(try hostStatus(of: host, hosts).claims.keys.map(\.workload)).sorted()
     }
 }

@@ -1,7 +1,10 @@
 // Why a placed workload is where it is, for `mesh why`: what each host says to it.
 
+import HostClient
+import HostSupport
+import Identity
 import Placement
-import SidecarProtocol
+import Workloads
 
 struct PlacedReasons {
     private let name: WorkloadName

@@ -1,7 +1,11 @@
 // `mesh ps --wide`: what all hosts of the domain run, from any of them.
 
+import Deployments
+import HostClient
+import HostSupport
+import Identity
 import Placement
-import SidecarProtocol
+import Workloads
 
 struct WideList {
     let hosts: [DomainHosts.Host]

@@ -1,6 +1,7 @@
 // What compose is told on its command line, by the same words.
 
 import ArgumentParser
+import Deployments
 
 struct ComposeOptions: ParsableArguments {
     @Option(
@@ -23,4 +24,8 @@ struct ComposeOptions: ParsableArguments {
         help: ArgumentHelp(
             "The namespace of a compose file's services; otherwise its directory's name.", valueName: "name"))
     var projectName: String?
+
+    var value: ComposeSelection {
+        ComposeSelection(file: file, profile: profile, envFile: envFile, projectName: projectName)
+    }
 }

@@ -2,8 +2,14 @@
 
 import Applications
 import ArgumentParser
+import ConfigFiles
+import Deployments
+import HostClient
+import HostSupport
+import Identity
 import Primitives
-import SidecarProtocol
+import Volumes
+import Workloads
 
 struct Plan: Verb {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,11 @@
 import ArgumentParser
+import ConfigFiles
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct Lock: Verb {
     static let configuration = CommandConfiguration(
@@ -79,15 +84,6 @@ extension PolicyGrammar {
         try stated { () throws(ConfigurationError) in
             try pattern(
                 text.contains("/") ? text : "default/\(text)", trustDomain: TrustFiles.ownDomain(paths))
-        }
-    }
-
-    /// Gives an error of the grammar the exit code of wrong use.
-    static func stated<Value>(
-        _ body: () throws(ConfigurationError) -> Value
-    ) throws(Complaint) -> Value {
-        do throws(ConfigurationError) { return try body() } catch {
-            throw Complaint(error.what, fix: error.fix, exitCode: 64)
         }
     }
 }

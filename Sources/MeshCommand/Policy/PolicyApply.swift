@@ -1,4 +1,6 @@
 import ArgumentParser
+import HostClient
+import HostSupport
 import SidecarProtocol
 
 struct PolicyApply: Verb {

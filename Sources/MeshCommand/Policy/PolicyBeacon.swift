@@ -1,8 +1,12 @@
 import ArgumentParser
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct PolicyBeacon: ParsableCommand {
     static let configuration = CommandConfiguration(

@@ -1,7 +1,12 @@
 // What a policy would change: rehearsed with the workloads that run here, and their live flows.
 
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct PolicyChanges {
     /// A caller and a port that both configurations permit, and whose verdict changes.

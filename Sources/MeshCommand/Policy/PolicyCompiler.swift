@@ -2,8 +2,12 @@
 //
 // A policy belongs to a domain and to no namespace, so that every name in it has both of its parts.
 
+import ConfigFiles
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 /// A policy file's content: a document but for its domain, epoch and time of issue.
 struct CompiledPolicyFile {

@@ -1,4 +1,6 @@
 import ArgumentParser
+import HostClient
+import HostSupport
 
 struct PolicyDiff: Verb {
     static let configuration = CommandConfiguration(

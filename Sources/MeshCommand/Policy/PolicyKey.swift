@@ -1,8 +1,11 @@
 // The key that signs a domain's policies, where an operator keeps one on this host.
 
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct PolicyKey {
     let key: SigningKeyPair

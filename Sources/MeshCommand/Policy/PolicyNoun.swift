@@ -1,6 +1,11 @@
 import ArgumentParser
+import ConfigFiles
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct PolicyNoun: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -25,7 +30,7 @@ struct PolicyFileArgument: ParsableArguments {
 
     static func compile(_ file: String, _ paths: MeshPaths) throws(ConfigurationFailure) -> CompiledPolicyFile
     {
-        try compile(ConfigurationSource.content(file, atMost: Limits.policyBytesMaximum), file, paths)
+        try compile(ConfigurationCompiler.content(file, atMost: Limits.policyBytesMaximum), file, paths)
     }
 
     /// - Parameter file: the name of what `bytes` are the content of.

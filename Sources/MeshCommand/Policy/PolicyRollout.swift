@@ -1,8 +1,12 @@
 // A signed policy on its way into force on this host: to the node, and from it to every sidecar.
 
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct PolicyRollout {
     struct Place {

@@ -1,7 +1,11 @@
 // One entry of a policy file's rules.
 
+import ConfigFiles
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct PolicyRuleReader {
     let trustDomain: String?

@@ -1,4 +1,7 @@
 import ArgumentParser
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
 

@@ -1,5 +1,8 @@
 // What the sidecars that run here know of certificates: whom a policy's labels, versions and digests mean.
 
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
 

@@ -1,5 +1,8 @@
 // From a `PolicyDocument` to a policy file that compiles to it again.
 
+import ConfigFiles
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
 

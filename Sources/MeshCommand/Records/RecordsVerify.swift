@@ -1,6 +1,10 @@
 import ArgumentParser
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct RecordsVerify: Verb {
     static let configuration = CommandConfiguration(

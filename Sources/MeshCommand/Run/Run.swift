@@ -2,9 +2,14 @@
 
 import Applications
 import ArgumentParser
+import ConfigFiles
+import Deployments
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct Run: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -34,7 +39,7 @@ struct Run: ParsableCommand {
         let paths = place.paths
         var (configuration, folder) = try found(paths)
         try runElsewhere(configuration.workload)
-        try OwnedNames.refuse(volumesOf: configuration, place)
+        try OwnedNames.refuse(volumesOf: configuration, place.value)
         configuration.publish = []
         configuration.accepts = []
         configuration.serves = []
@@ -57,7 +62,7 @@ struct Run: ParsableCommand {
         guard let launcher = ProgramSearch.own("mesh-launch") else {
             throw Complaint(
                 "mesh-launch is neither beside mesh nor on the PATH", fix: "install all of mesh together",
-                exitCode: Exec.ownFailure)
+                exitCode: OrderedRun.ownFailure)
         }
         // Folders that were named by options are the launch's, too.
         setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
@@ -81,12 +86,12 @@ struct Run: ParsableCommand {
             order.environment = getenv("TERM").map { [Array("TERM=\(String(cString: $0))".utf8)] } ?? []
             try RemoteProgram.run(.run, order, isInteractive: true, at: target, place.paths)
         } catch let complaint as Complaint {
-            throw Complaint(complaint.what, fix: complaint.fix, exitCode: Exec.ownFailure)
+            throw Complaint(complaint.what, fix: complaint.fix, exitCode: OrderedRun.ownFailure)
         }
     }
 
     private func found(_ paths: MeshPaths) throws -> (WorkloadConfiguration, folder: String) {
-        if let files = try? ComposeFolder.named([], compose) {
+        if let files = try? ComposeFolder.named([], compose.value) {
             let applied = try project(files, paths)
             for workload in applied.workloads {
                 guard
@@ -101,13 +106,13 @@ struct Run: ParsableCommand {
                 let names = applied.workloads.compactMap(\.compose?.service)
                 throw Complaint(
                     "there is no service \"\(service)\" in \(compose.file[0])",
-                    fix: "use one of: \(names.joined(separator: ", "))", exitCode: Exec.ownFailure)
+                    fix: "use one of: \(names.joined(separator: ", "))", exitCode: OrderedRun.ownFailure)
             }
         }
-        guard let runner = try RunnerClient.ofKept(place) else {
+        guard let runner = try RunnerClient.ofKept(place.value) else {
             throw Complaint(
                 "no compose file here has a service \"\(service)\", and no managed workload has that name",
-                fix: "name the file by -f", exitCode: Exec.ownFailure)
+                fix: "name the file by -f", exitCode: OrderedRun.ownFailure)
         }
         let name = try ManagedNames.workloads(
             [service], among: StoredOrders.specs(in: runner.paths).mapValues(\.source))[0]
@@ -116,7 +121,7 @@ struct Run: ParsableCommand {
         else {
             throw Complaint(
                 "the spec of \(name) can't be read", fix: "apply its file again",
-                exitCode: Exec.ownFailure)
+                exitCode: OrderedRun.ownFailure)
         }
         return (configuration, spec.folder)
     }
@@ -135,7 +140,7 @@ struct Run: ParsableCommand {
 
     /// One file a service: the next run writes it anew.
     private static func write(_ text: String, to path: String) throws(Complaint) {
-        let folder = ComposeFolder.folder(of: path)
+        let folder = FilePath.folder(of: path)
         mkdir(folder, 0o700)
         let draft = "\(path).\(getpid())"
         let file = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
@@ -143,7 +148,7 @@ struct Run: ParsableCommand {
         guard file >= 0, writeAll(file, Array(text.utf8)), rename(draft, path) == 0 else {
             throw Complaint(
                 "\(path) can't be written: \(errorText(errno))", fix: "check its directory",
-                exitCode: Exec.ownFailure)
+                exitCode: OrderedRun.ownFailure)
         }
     }
 }

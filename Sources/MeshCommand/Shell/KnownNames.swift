@@ -1,6 +1,10 @@
 // The workloads that this host has ever heard of, to tell a slip of the pen from a name on another host.
 
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Identity
+import Inspection
+import Workloads
 
 struct KnownNames {
     /// Each as `namespace/name`.

@@ -2,15 +2,7 @@
 
 import ArgumentParser
 import Glibc
-
-/// What a verb says, and how it ends.
-struct Answer: Equatable {
-    /// For standard output, with its last newline.
-    var text: String
-    var exitCode: Int32 = 0
-    /// For standard error.
-    var warning = ""
-}
+import HostSupport
 
 /// A verb that looks, answers once and ends.
 protocol Verb: ParsableCommand {

@@ -1,6 +1,7 @@
 // Verbs that other tools have, and slips of the pen: what they are called here.
 
 import ArgumentParser
+import HostSupport
 
 enum WrongVerb {
     /// Nil where the words name a verb, or an option stands before one.

@@ -1,6 +1,9 @@
 import ArgumentParser
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct Split: Verb {
     static let configuration = CommandConfiguration(

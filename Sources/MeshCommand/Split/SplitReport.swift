@@ -2,8 +2,13 @@
 //
 // A flow is on record at both of its ends, of which either may be elsewhere: the larger count of the two is shown.
 
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 import Primitives
 import SidecarProtocol
+import Workloads
 
 struct SplitReport {
     private let name: WorkloadName

@@ -1,9 +1,11 @@
 import ArgumentParser
+import HostSupport
+import Identity
 import Primitives
 import ReplicatedState
-import SidecarProtocol
 import StateFiles
 import SystemIO
+import Workloads
 
 extension StateContents.Kind: ExpressibleByArgument {}
 

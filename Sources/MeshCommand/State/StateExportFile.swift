@@ -1,4 +1,5 @@
 import Glibc
+import HostSupport
 import ReplicatedState
 
 /// The file of an export: new, for its owner's eyes, and on disk when it is said to be written.

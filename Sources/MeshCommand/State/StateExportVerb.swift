@@ -1,4 +1,5 @@
 import ArgumentParser
+import HostSupport
 import ReplicatedState
 import StateFiles
 

@@ -1,9 +1,10 @@
 import ArgumentParser
+import HostSupport
 import Primitives
 import ReplicatedState
-import SidecarProtocol
 import StateFiles
 import SystemIO
+import Workloads
 
 struct StateImportVerb: Verb {
     static let configuration = CommandConfiguration(

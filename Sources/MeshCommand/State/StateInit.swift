@@ -1,6 +1,8 @@
 import ArgumentParser
-import SidecarProtocol
+import HostSupport
+import Identity
 import StateFiles
+import Workloads
 
 struct StateInit: Verb {
     static let configuration = CommandConfiguration(

@@ -1,3 +1,4 @@
+import HostSupport
 import Primitives
 import ReplicatedState
 import StateFiles

@@ -1,8 +1,9 @@
 import ArgumentParser
 import Glibc
+import HostSupport
 import ReplicatedState
-import SidecarProtocol
 import StateFiles
+import Workloads
 
 struct StateRecover: Verb {
     static let configuration = CommandConfiguration(

@@ -1,4 +1,6 @@
-import SidecarProtocol
+import HostSupport
+import Identity
+import Workloads
 
 /// Whose state a verb is about: a workload of this host, or a replica's folder.
 struct StateSubject {

@@ -1,6 +1,9 @@
 import ArgumentParser
 import Glibc
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Inspection
+import Workloads
 
 struct Tap: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -25,7 +28,6 @@ struct Tap: ParsableCommand {
             usleep(50_000)
         }
     }
-
 }
 
 /// The files of one workload that are followed.

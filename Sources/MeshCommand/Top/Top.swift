@@ -1,5 +1,8 @@
 import ArgumentParser
 import Glibc
+import HostClient
+import HostSupport
+import Inspection
 import Placement
 
 struct Top: Verb {
@@ -70,7 +73,7 @@ struct Top: Verb {
 
     private func view() throws -> DomainView {
         let paths = options.place.paths
-        return try DomainView(hosts, paths, about: subject.workload) {
+        return try DomainView(hosts.value, paths, about: subject.workload) {
             HostReports(paths: paths).knows(subject.workload ?? "")
         }
     }

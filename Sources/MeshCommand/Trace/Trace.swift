@@ -1,5 +1,8 @@
 import ArgumentParser
 import Glibc
+import HostClient
+import HostSupport
+import Inspection
 
 struct Trace: Verb {
     static let configuration = CommandConfiguration(

@@ -1,9 +1,13 @@
 // This host leaves its trust domain for another. What was here is moved aside, never deleted.
 
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 enum DomainChange {
     /// Workloads must have ended: their identities are the old domain's.

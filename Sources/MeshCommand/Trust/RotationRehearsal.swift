@@ -1,6 +1,9 @@
 // What a change of the trust bundle, or of the issuer's root, would cut: asked of the instances that run here,
 // who also know whom they have sessions with.
 
+import HostClient
+import HostSupport
+
 struct RotationRehearsal {
     enum Change {
         /// Only these roots, by key id, will be believed.

@@ -7,7 +7,8 @@
 //
 // A stage is ripe once the one before has reached everybody, which its rehearsal asks.
 
-import SidecarProtocol
+import HostClient
+import Identity
 
 enum RotationStage: String {
     case none

@@ -2,9 +2,13 @@
 // that hosts follow it after their next start, too. Nothing that runs notices.
 
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Placement
 import Primitives
 import SidecarProtocol
+import Workloads
 
 enum StandingOrders {
     /// - Parameter isEnding: whether what this certificate's key has signed won't be followed any more.
@@ -48,7 +52,7 @@ enum StandingOrders {
     /// without.
     static func listen(_ place: PlaceOptions) {
         guard FileStatus(place.paths.keptFolder(StandingOrders.state)) == nil,
-            DomainHosts.couldTakePart(place.paths), let runner = try? RunnerClient.started(place),
+            DomainHosts.couldTakePart(place.paths), let runner = try? RunnerClient.started(place.value),
             let hosts = try? DomainHosts(runner, begins: true), (try? hosts.waitUntilHeard()) != nil
         else { return }
         let deadline = monotonicMilliseconds() + 5_000

@@ -1,6 +1,9 @@
 import ArgumentParser
+import HostClient
+import HostSupport
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct TrustInstall: Verb {
     static let configuration = CommandConfiguration(

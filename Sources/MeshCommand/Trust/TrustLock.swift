@@ -1,5 +1,6 @@
 import Glibc
-import SidecarProtocol
+import HostSupport
+import Workloads
 
 /// Keeps the issuer from reading the domain's files while they are being changed.
 enum TrustLock {

@@ -1,8 +1,13 @@
 import ArgumentParser
+import Deployments
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct TrustRotate: ParsableCommand {
     static let configuration = CommandConfiguration(

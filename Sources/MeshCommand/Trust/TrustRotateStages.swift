@@ -1,7 +1,10 @@
 import ArgumentParser
 import Glibc
+import HostClient
+import HostSupport
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct TrustRotateAdd: Verb {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,8 @@
 import ArgumentParser
+import HostClient
+import HostSupport
+import Identity
 import Primitives
-import SidecarProtocol
 
 struct TrustSign: Verb {
     static let configuration = CommandConfiguration(

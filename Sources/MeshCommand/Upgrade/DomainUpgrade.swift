@@ -1,10 +1,16 @@
 // Leads the hosts through an upgrade, one at a time. This host goes first, so that a bad release reaches no other.
 
+import Agent
 import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 import Placement
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 final class DomainUpgrade {
     /// A host may be silent for so long while its node and its runner start anew.
@@ -41,14 +47,14 @@ final class DomainUpgrade {
     {
         (self.request, self.source, self.paths) = (request, source, paths)
         own = ImageHost.ownName(paths) ?? ownHostName()
-        let members = options.local ? [] : ((try? HostsList.hosts(paths)) ?? []).filter { !$0.isOwn }
+        let members = options.local ? [] : ((try? NodeQuestion.hosts(paths)) ?? []).filter { !$0.isOwn }
         // A runner may just have started anew.
         _ = waitUntil(seconds: 10) {
             let heard = ((try? DomainHosts.running(paths)?.all()) ?? []).filter(\.isAlive).map(
                 \.hostStatus.host)
             return members.allSatisfy { !$0.isHere || heard.contains($0.name) }
         }
-        let view = try DomainView(knowing: options, paths)
+        let view = try DomainView(knowing: options.value, paths)
         if view.includesOwn { hosts = [own] }
         for host in members.map(\.name).sorted() where options.host.map({ $0.lowercased() == host }) ?? true {
             let known = view.known.first { $0.hostStatus.host == host }

@@ -1,6 +1,7 @@
+import Agent
 import ArgumentParser
 import Glibc
-import SidecarProtocol
+import HostSupport
 
 struct Upgrade: Verb {
     static let configuration = CommandConfiguration(

@@ -1,7 +1,11 @@
 // The other host on which `mesh exec` or `mesh run` starts its program.
 
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 import Placement
-import SidecarProtocol
+import Workloads
 
 struct ProgramTarget {
     let host: String
@@ -14,7 +18,7 @@ extension ProgramTarget {
     /// Nil where the name is this host's to answer: an instance runs here, or none runs anywhere.
     init?(toEnter name: String, _ options: ViewOptions, _ paths: MeshPaths) throws {
         if options.host == nil, (try? Instance.named(name, in: paths)) != nil { return nil }
-        var view = try DomainView(knowing: options, paths)
+        var view = try DomainView(knowing: options.value, paths)
         let meant = view.workloads(called: name)
         guard meant.count <= 1 else {
             throw Complaint(
@@ -56,7 +60,7 @@ extension ProgramTarget {
 
     /// Nil where this host may run it, and has its data.
     init?(toRun workload: WorkloadName, _ options: ViewOptions, _ paths: MeshPaths) throws {
-        let view = try DomainView(knowing: options, paths)
+        let view = try DomainView(knowing: options.value, paths)
         guard let work = try view.domain?.placed().works.first(where: { $0.workload == workload }) else {
             try ProgramTarget.refuse(unless: view, workload.description)
             return nil

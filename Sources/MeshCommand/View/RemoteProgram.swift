@@ -2,34 +2,10 @@
 
 import CLinuxShims
 import Glibc
+import HostClient
+import HostSupport
 import Primitives
-import SidecarProtocol
-
-/// The first byte of a message about a program.
-enum ProgramFrame: UInt8 {
-    /// Without bytes behind it: the end of the input.
-    case input
-    case output
-    case error
-    /// The signal's number.
-    case signal
-    /// Rows and columns, two bytes each.
-    case size
-    /// One frame of input was written, so another may come.
-    case taken
-    /// The status of wait(2), in two bytes.
-    case end
-
-    /// Unanswered input fits into the connection's buffers, so the two ends never wait for each other.
-    static let (inputBytes, window) = (32 << 10, 4)
-
-    func with(_ bytes: some Sequence<UInt8>) -> [UInt8] { [rawValue] + bytes }
-    func with(numbers: [UInt16]) -> [UInt8] { with(numbers.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] }) }
-
-    static func number(_ index: Int, in frame: [UInt8]) -> UInt16 {
-        frame.dropFirst(1 + 2 * index).prefix(2).reduce(0) { $0 << 8 | UInt16($1) }
-    }
-}
+import Workloads
 
 struct RemoteProgram {
     private let link: HostLink

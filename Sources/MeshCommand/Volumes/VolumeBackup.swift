@@ -1,7 +1,11 @@
 import ArgumentParser
 import Glibc
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Images
 import SystemIO
+import Volumes
+import Workloads
 
 struct VolumeBackup: Verb {
     static let configuration = CommandConfiguration(

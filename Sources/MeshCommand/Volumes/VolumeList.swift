@@ -1,6 +1,10 @@
 import ArgumentParser
+import HostClient
+import HostSupport
+import Identity
 import Placement
-import SidecarProtocol
+import Volumes
+import Workloads
 
 struct VolumeList: Verb {
     static let configuration = CommandConfiguration(

@@ -1,6 +1,9 @@
 import ArgumentParser
+import HostClient
+import HostSupport
+import Images
 import Placement
-import SidecarProtocol
+import Volumes
 
 struct VolumeRemove: Verb {
     static let configuration = CommandConfiguration(
@@ -22,7 +25,7 @@ struct VolumeRemove: Verb {
         }
         let volumes = try names.filter { !copied.contains($0) }.map { try KeptVolume.named($0, in: paths) }
         for volume in volumes {
-            try volume.refuseRunning(options.place)
+            try volume.refuseRunning(options.place.value)
             try volume.refuseMounted()
         }
         var answer = Answer(text: "")

@@ -9,9 +9,14 @@
 import ArgumentParser
 import CLinuxShims
 import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
 import Placement
-import SidecarProtocol
 import SystemIO
+import Volumes
+import Workloads
 
 struct VolumeRestore: Verb {
     static let configuration = CommandConfiguration(
@@ -64,9 +69,9 @@ struct VolumeRestore: Verb {
         }
         let volume = KeptVolume(
             namespace: parts[0], name: parts[1], folder: paths.volumeFolder(parts[1], of: parts[0]))
-        try volume.refuseRunning(options.place)
+        try volume.refuseRunning(options.place.value)
         if backup {
-            let (volumes, age) = try BackupRestore.restore(volume, from: file, options.place)
+            let (volumes, age) = try BackupRestore.restore(volume, from: file, options.place.value)
             var answer = answer(volumes, "is as it was backed up \(Amount.span(seconds: age)) ago")
             let next = try BackupRestore.resume(volume, paths)
             if !next.isEmpty { answer.warning += Table.visible("mesh: \(next)") + "\n" }
@@ -104,7 +109,7 @@ struct VolumeRestore: Verb {
     }
 
     private func restore(_ volume: KeptVolume, from file: String, _ paths: MeshPaths) throws(Complaint) {
-        let home = ComposeFolder.folder(of: volume.folder)
+        let home = FilePath.folder(of: volume.folder)
         try PrivateFolder.make(home, in: paths)
         let lock = open(home, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         defer { if lock >= 0 { close(lock) } }
@@ -115,13 +120,13 @@ struct VolumeRestore: Verb {
         let (draft, whole) = ("\(home)/.\(volume.name).coming", "\(home)/.\(volume.name).whole")
         let run = try InsideRun.unpack(VolumeRestore.script, [file, draft, whole], into: home)
         guard run.hasSucceeded else {
-            if InsideRun.lacksRoom(for: [file], at: home) { throw ImageTrouble.full(volume.title) }
+            if InsideRun.lacksRoom(for: [file], at: home) { throw WriteFailure.full(volume.title) }
             throw Complaint(
                 "\(file) can't be restored: \(ImageTrouble.lastWords(run.complaints))",
                 fix: "name a file of mesh volume backup")
         }
         guard VolumeRestore.exchange(whole, volume.folder), Durable.syncName(volume.folder) else {
-            throw ImageTrouble.unwritable(volume.folder)
+            throw WriteFailure.unwritable(volume.folder)
         }
         // What was there before.
         _ = try? InsideRun.run(["rm", "-rf", "--", whole])

@@ -1,5 +1,8 @@
 import ArgumentParser
-import SidecarProtocol
+import HostClient
+import HostSupport
+import Identity
+import Inspection
 
 struct Why: Verb {
     static let configuration = CommandConfiguration(
@@ -34,7 +37,7 @@ struct Why: Verb {
     func answer() throws -> Answer {
         let paths = options.place.paths
         let placed = try workload.flatMap { try PlacedReasons($0, paths) }
-        var view = try DomainView(hosts, paths, about: workload) {
+        var view = try DomainView(hosts.value, paths, about: workload) {
             HostReports(paths: paths).knows(workload ?? "")
         }
         let reports = try view.gather(HostQuery(kind: .refusals, name: workload))

@@ -7,9 +7,11 @@
 // They are public, and believed by their signatures alone; they are their owner's all the same, as
 // everything of the state folder is.
 
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 enum PolicyFiles {
     /// What an earlier node has left, the one in force first.

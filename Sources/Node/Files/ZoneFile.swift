@@ -4,6 +4,7 @@ import Logging
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 enum ZoneFile {
     static func read(_ paths: MeshPaths, _ logger: Logger) -> Zone? {

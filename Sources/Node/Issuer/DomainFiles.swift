@@ -14,10 +14,12 @@
 //   else that is missing or damaged is ever replaced: the error names the file, and a person decides.
 
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 enum DomainFiles {
     /// What every process of the user may read of the domain.

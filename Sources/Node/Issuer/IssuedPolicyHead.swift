@@ -10,9 +10,11 @@
 //   let nothing pass until they find that policy at a peer or a node, which is what a rollback deserves.
 
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct IssuedPolicyHead {
     private let paths: MeshPaths

@@ -1,10 +1,10 @@
 // What the issuer writes to standard error, in the node's log.
 
+import Identity
 import Logging
 import NIOCore
 import NIOPosix
 import Primitives
-import SidecarProtocol
 
 /// Reads lines from the issuer's pipe. A line longer than a log line is cut into several.
 final class IssuerLog: ChannelInboundHandler {

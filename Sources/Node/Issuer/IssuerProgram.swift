@@ -2,12 +2,13 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 enum IssuerProgram {
     /// Serves the listening socket that the node has left as descriptor 3, until the node ends.

@@ -2,11 +2,13 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 final class IssuerServer: ServerConnectionDelegate {
     private struct Asker {

@@ -1,8 +1,8 @@
 // The log of rights on the disk (SavedRights has its format).
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
 
 /// Written by one issuer at a time.

@@ -1,8 +1,8 @@
 // /etc/mesh/users and the host's accounts, read again when they have changed.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 
 struct UserNamesFile {
     private static let accountsPath = "/etc/passwd"

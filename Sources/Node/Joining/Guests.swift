@@ -8,6 +8,7 @@
 //   After that it stays in memory for an hour: a late guest is told so.
 
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import NIOPosix
@@ -15,6 +16,7 @@ import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// On one event loop.
 final class Guests {

@@ -2,10 +2,12 @@
 // certificates it renews.
 
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 struct HostRegistrar {
     private let path: String

@@ -10,10 +10,12 @@
 //   Only the issuer writes statements into the bundle, and it checks each one, whoever has brought it.
 
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 struct ManagerRegistrar {
     /// A root that a neighbour has offered, with the certificate of that host's issuer.

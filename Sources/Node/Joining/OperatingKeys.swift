@@ -12,10 +12,11 @@
 //   their lives on. Keys that an operator made here by hand are left alone while their certificates hold.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 struct OperatingKeys {
     private struct Place {

@@ -11,6 +11,7 @@
 //   its certificate has ended.
 
 import Glibc
+import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol

@@ -1,12 +1,13 @@
 // The node's own certificate: its host's, from this host's issuer, renewed at half its life.
 
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// On one event loop.
 final class HostCredential {

@@ -1,6 +1,8 @@
 // Where other hosts reach this one, as its addresses come and go, and the announcement that says so.
 
+import Identity
 import NIOCore
+import NodeLogic
 import Primitives
 import SidecarProtocol
 import SystemIO

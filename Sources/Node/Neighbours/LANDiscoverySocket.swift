@@ -4,8 +4,10 @@
 // the local network: the time to live is 1.
 
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
+import NodeLogic
 import Primitives
 import SidecarProtocol
 import SystemIO

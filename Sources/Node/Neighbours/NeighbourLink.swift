@@ -1,7 +1,9 @@
 // One connection to the node of another host: a channel around a NodeSession.
 
 import Glibc
+import Identity
 import NIOCore
+import NodeLogic
 import Primitives
 import SidecarProtocol
 import SystemIO

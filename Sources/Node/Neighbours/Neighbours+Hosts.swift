@@ -2,9 +2,11 @@
 // and carry renewals of issuers to the managers.
 
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import NIOPosix
+import NodeLogic
 import Primitives
 import SidecarProtocol
 import SystemIO

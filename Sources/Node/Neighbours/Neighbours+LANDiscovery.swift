@@ -2,10 +2,11 @@
 
 import Logging
 import NIOCore
+import NodeLogic
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 extension Neighbours {
     /// Neighbours hear of this host by their connections, and who isn't one by this.

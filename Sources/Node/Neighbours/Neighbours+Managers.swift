@@ -4,6 +4,7 @@
 // those that it lacks to its issuer, which checks them and writes the next bundle. A handshake carries them, too: a host
 // that was off can't verify a neighbour whose root it has never heard of, and learns of that root from the failed attempt.
 
+import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol

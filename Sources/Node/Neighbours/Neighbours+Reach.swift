@@ -9,8 +9,10 @@
 //   A host that others can't connect to names relays besides, in what its sidecars announce. So does one that hears of
 //   a host through others alone: callers of earlier releases know only of these.
 
+import Identity
 import Logging
 import NIOCore
+import NodeLogic
 import Primitives
 import SidecarProtocol
 import Transport

@@ -15,13 +15,16 @@
 //   second is known already and goes no further.
 
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import NIOPosix
+import NodeLogic
 import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// Called on the event loop.
 protocol NeighboursDelegate: AnyObject {

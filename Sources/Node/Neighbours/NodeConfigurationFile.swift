@@ -3,9 +3,10 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 enum NodeConfigurationFile {
     enum Outcome: Sendable {

@@ -1,6 +1,7 @@
 // A port of this host at which other hosts connect: their nodes, and guests with an invitation.
 
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import NIOPosix

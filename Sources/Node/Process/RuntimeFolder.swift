@@ -2,8 +2,8 @@
 
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 /// What makes this process the one node of its user: it holds the lock as long as it lives.
 struct RuntimeFolder {

@@ -2,10 +2,10 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Transport
 

@@ -1,6 +1,7 @@
 // Spans of time that tests shorten by variables of the environment.
 
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 

@@ -14,12 +14,15 @@
 //   callee would, and passes it on. No call goes through more than two.
 
 import Glibc
+import Identity
 import Logging
 import NIOCore
+import NodeLogic
 import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// On one event loop.
 final class RelayDesk {

@@ -18,7 +18,6 @@
 import CLinuxShims
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Transport
 

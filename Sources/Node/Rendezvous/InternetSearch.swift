@@ -9,14 +9,17 @@
 //   missing: else those who leave addresses there would be dialled all the time.
 
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import NIOPosix
+import NodeLogic
 import Primitives
 import Rendezvous
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// On one event loop.
 final class InternetSearch {

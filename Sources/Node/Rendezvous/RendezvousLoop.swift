@@ -2,9 +2,9 @@
 // the core and the node.
 
 import Glibc
+import Identity
 import Primitives
 import Rendezvous
-import SidecarProtocol
 import SystemIO
 import Transport
 

@@ -1,11 +1,11 @@
 // Starts `mesh-node rendezvous`, with a channel to it and the sockets that it talks by, and waits for its end.
 
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
 import Primitives
 import Rendezvous
-import SidecarProtocol
 import SystemIO
 import Transport
 

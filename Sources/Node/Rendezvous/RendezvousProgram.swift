@@ -4,7 +4,6 @@
 import Glibc
 import Primitives
 import Rendezvous
-import SidecarProtocol
 import SystemIO
 import Transport
 

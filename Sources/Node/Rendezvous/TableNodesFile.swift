@@ -4,7 +4,6 @@
 import Logging
 import Primitives
 import Rendezvous
-import SidecarProtocol
 import SystemIO
 
 struct TableNodesFile {

@@ -1,7 +1,7 @@
 // Folders of instances whose sidecar and launcher are both gone.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 /// Which folders are watched over, and when one may be removed: its sidecar has ended and not come back,
 /// and its launcher has ended. Only an instance's own folder below this user's is ever removed.

@@ -1,9 +1,10 @@
 // The ends of instances on the disk (SavedMemory has the format). One is added at a time, whatever was before.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct MemoryFile {
     private let paths: MeshPaths

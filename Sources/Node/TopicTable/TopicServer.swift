@@ -2,13 +2,16 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import NIOPosix
+import NodeLogic
 import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 final class TopicServer: ServerConnectionDelegate, NeighboursDelegate {
     private enum Watched {

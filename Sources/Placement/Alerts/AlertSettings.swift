@@ -1,7 +1,8 @@
 // `alerts:`: the receivers of a domain's alerts. Their addresses and passwords are secrets.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct AlertReceiver: Hashable, Sendable {
     package enum Form: String, Sendable, CaseIterable { case hook, ntfy, slack, discord, mail }

@@ -1,7 +1,7 @@
 // The file in which a runner keeps its ledger, and tells `mesh` how the alerts stand. It holds no secret.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct AlertStatus: Hashable, Sendable {
     package var ledger = AlertLedger()

@@ -5,8 +5,9 @@
 //
 // Any host can write into the store, so a record counts by its signature alone.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct ManagerRecord: Hashable, Sendable {
     package static let keyPrefix = "manager:"

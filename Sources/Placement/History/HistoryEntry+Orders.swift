@@ -1,7 +1,8 @@
 // The entry for an order: what it changes, and who gave it. Values of variables and commands are left out.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension HistoryEntry {
     /// Nil where the order changes nothing, as one that is only signed anew.

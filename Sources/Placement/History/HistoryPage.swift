@@ -1,7 +1,8 @@
 // A page of a host's journal, as it lies on a disk and in the domain's store.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct HistoryPage: Hashable, Sendable {
     package static let keyPrefix = "history:"

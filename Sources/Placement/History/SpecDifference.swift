@@ -1,6 +1,7 @@
 // The differences between two specs of a workload, by the names that people know. Typed configs are compared, never their texts.
 
-import SidecarProtocol
+import Identity
+import Workloads
 
 package struct SpecDifference: Hashable, Sendable {
     /// Those that need another start of the program.

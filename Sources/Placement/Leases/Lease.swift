@@ -15,7 +15,6 @@
 //   A voter refuses a host that knows older voters than itself. A new holder first has the voters confirm its own term.
 
 import Primitives
-import SidecarProtocol
 
 package struct Lease: Sendable {
     package struct Facts: Sendable {

@@ -1,7 +1,7 @@
 // The parts of a lease that a host stores, sends and shows in its status.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 /// A home with the epoch of its order.
 package struct LeaseTerm: Hashable, Sendable {

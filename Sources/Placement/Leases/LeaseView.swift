@@ -1,6 +1,6 @@
 // The state of a lease by the statuses of the hosts that answer, and whether it calls for a new order. Pure.
 
-import SidecarProtocol
+import Workloads
 
 package struct LeaseView: Sendable {
     package enum Verdict: Hashable, Sendable {

@@ -3,6 +3,7 @@
 // A host's status is unsigned, so it can only narrow this. The reason for plain text is always signed: the host's own
 // announcement, and the names in its issuer's certificate. A host that pretends to be old so uncovers only what it may read.
 
+import Identity
 import Primitives
 import SidecarProtocol
 

@@ -1,8 +1,8 @@
 // A host's status lies on every host, too. The texts in it that may quote a program or a password are taken out, and sealed for
 // the readers of that workload's orders, who put them back.
 
+import Identity
 import Primitives
-import SidecarProtocol
 
 extension OrderSealing {
     /// Of a status: a seal for each workload, of `[ [the text's number, text] ]`. Passed over by hosts that don't know it.

@@ -11,8 +11,9 @@
 //   and the order stays the same. Readers compare the store with the keys that they know, and take turns by their names: mostly
 //   the first one has mended it before the second one's turn.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct OrderSealing {
     /// The store's last value under a key, without its content.

@@ -8,6 +8,7 @@
 //   has a content key of its own. A sealer agrees on one key with each reader, and uses the seal's number as the nonce, so
 //   further seals cost no further X25519. A seal doesn't say who made it.
 
+import Identity
 import Primitives
 import SidecarProtocol
 

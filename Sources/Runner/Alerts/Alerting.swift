@@ -3,8 +3,8 @@
 import Glibc
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct Alerting {
     /// How this host gets on with one receiver.

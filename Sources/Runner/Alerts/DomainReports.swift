@@ -2,7 +2,6 @@
 
 import Placement
 import Primitives
-import SidecarProtocol
 
 struct DomainReports {
     /// For this host's next heartbeat.

@@ -1,9 +1,10 @@
 // The domain as alerts see it from this host: the living hosts and their troubles, the lost ones, and whether this host knows
 // enough to act.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct DomainWatch {
     /// Since when each host is taken for dead.

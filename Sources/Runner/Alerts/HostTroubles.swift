@@ -1,9 +1,10 @@
 // This host's troubles: those of its services, and those of its disk, memory, backups and certificates.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct HostTroubles {
     var services: ServiceTroubles

@@ -4,7 +4,6 @@ import CLinuxShims
 import Glibc
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
 
 extension Runner {

@@ -5,9 +5,10 @@
 //   A trouble begins with an end that nobody asked for, or a failed check. It is over once all instances have been well for a
 //   while: twice as long as the last run, where that was short or not the first to fail. So a crash loop is one trouble.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 struct ServiceTroubles {
     private struct Watch {

@@ -1,9 +1,10 @@
 // Where the launch of a process takes orders: its instance's folder, known by the record that lies there.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct InstanceSearch {
     let paths: MeshPaths

@@ -3,8 +3,8 @@
 import CLinuxShims
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 /// A connection to the workload's init, which knows the program that ran when this began, and no later one.
 final class ProgramEnding {

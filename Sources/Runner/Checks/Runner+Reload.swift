@@ -2,8 +2,8 @@
 
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Runner {
     struct Reload {

@@ -3,8 +3,8 @@
 import CLinuxShims
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct RunningCheck {
     let slot: Slot

@@ -1,10 +1,11 @@
 // The runner's answers to `mesh`.
 
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Runner {
     func answer(_ request: RunnerRequest) -> RunnerAnswer {

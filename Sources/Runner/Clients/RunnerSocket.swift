@@ -1,9 +1,10 @@
 // The socket at which `mesh` asks: whoever isn't the runner's own user or root is not heard.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 enum RunnerSocket {
     /// The caller holds the runner's lock: what lies there is a dead one's.

@@ -2,9 +2,10 @@
 // one made.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 enum CompiledFile {
     /// Best effort: without it mesh-launch calls `mesh config compile`.

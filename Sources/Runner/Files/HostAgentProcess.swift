@@ -5,8 +5,8 @@ import CLinuxShims
 import Glibc
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct HostAgentProcess {
     private var process: pid_t?

@@ -8,9 +8,10 @@
 //   time          up to when its schedule was followed, in milliseconds since 1970
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct ManagedFiles {
     /// What is known of one at a runner's start.

@@ -4,9 +4,10 @@
 // there is room: a full disk may be the reason for a stop.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct OrderFiles {
     private let paths: MeshPaths

@@ -8,9 +8,10 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 enum SessionMove {
     static func run(from session: MeshPaths, to lasting: MeshPaths) throws(RunnerFailure) {

@@ -1,10 +1,11 @@
 // When each named volume was last in use on this host. By it people are told how old a copy is, and the newest is found.
 
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct VolumeUses {
     private let paths: MeshPaths

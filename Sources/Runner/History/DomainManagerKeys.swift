@@ -1,9 +1,10 @@
 // The domain's managers, by their signed records in the store, and this host's own key where it is one.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct DomainManagerKeys {
     private(set) var own: ManagerKey?

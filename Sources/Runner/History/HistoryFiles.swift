@@ -9,10 +9,11 @@
 //   go to the other hosts.
 
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct HistoryFiles {
     private let paths: MeshPaths

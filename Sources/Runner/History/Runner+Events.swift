@@ -1,10 +1,11 @@
 // The runner's own actions, as entries of the history: starts, ends, moves and orders.
 
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Runner {
     func record(

@@ -2,10 +2,11 @@
 // and exchanges pages, records and reports with the domain.
 
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct HistoryState {
     var files: HistoryFiles

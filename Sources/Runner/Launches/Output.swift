@@ -1,8 +1,9 @@
 // Where the output of a kept workload goes: its program's into its log, its mesh-launch's into a file of the runner's.
 
 import Glibc
-import SidecarProtocol
+import Identity
 import SystemIO
+import Workloads
 
 enum Output {
     private static let bytesMaximum = 16 << 20

@@ -2,8 +2,8 @@
 
 import CLinuxShims
 import Glibc
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct Preparing {
     let preparation: Preparation

@@ -1,9 +1,10 @@
 // A changed single instance starts beside its predecessor on this host, unless two must not run (`InstanceSupervisor+Predecessors`).
 
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension Runner {
     /// Frees a slot for another version where its instance may serve on meanwhile.

@@ -2,10 +2,11 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Runner {
     struct ImageFetch {

@@ -2,10 +2,11 @@
 // the others are given up as after a move, so that the volumes of their images are set aside and listed.
 
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Runner {
     /// The slots that have changes on the disk, and no instance.

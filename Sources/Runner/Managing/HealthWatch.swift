@@ -9,7 +9,7 @@
 //   can't be asked, since its launch has no room or is another version's, is neither well nor ill.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct HealthWatch: Sendable {
     package enum Answer: Hashable, Sendable {

@@ -2,7 +2,7 @@
 // programs that has checks of its own.
 
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension InstanceSupervisor {
     /// What is asked of a program that runs.

@@ -1,8 +1,9 @@
 // The state of this host's instances, as their placer is told of it.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension InstanceSupervisor {
     struct Launches {

@@ -3,9 +3,10 @@
 // The successor takes the slot. The predecessor moves to a number behind all that a placer gives out, so the placer sees the successor
 // alone. It ends once the successor has proved itself, and takes the slot back where the former version returns.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension InstanceSupervisor {
     func predecessor(of name: WorkloadName) -> Kept? {

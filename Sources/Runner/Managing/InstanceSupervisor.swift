@@ -11,8 +11,9 @@
 //   that ends at once for ever costs next to nothing. One that ran for longer than the longest pause begins anew.
 //   What was ended on purpose starts again without a pause, if at all.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct InstanceSupervisor: Sendable {
     package enum Order: Hashable, Sendable {

@@ -1,5 +1,5 @@
 import Primitives
-import SidecarProtocol
+import Workloads
 
 /// How a launch ended, as far as that can be known.
 package enum ProcessEnd: Hashable, Sendable {

@@ -1,7 +1,8 @@
 // When workloads that have a schedule are started next. Pure: clocks and zones are arguments.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct Timetable: Sendable {
     private struct Entry: Sendable {

@@ -1,8 +1,8 @@
 // Whether this host has the devices that specs name by CDI. `mesh` reads the files, and is asked anew when they change.
 
 import Glibc
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 final class DescribedDevices {
     /// The files' names, sizes and times, when the answers were given.

@@ -3,10 +3,11 @@
 // Messages travel on the channel of the heartbeats, where hosts of earlier releases pass over them.
 
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct Leases {
     /// Stands where a heartbeat has the host's name.

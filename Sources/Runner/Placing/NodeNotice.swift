@@ -4,6 +4,7 @@ import Glibc
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct NodeNotice {
     /// Nil before the node was told of one, or of none.

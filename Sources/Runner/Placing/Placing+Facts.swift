@@ -1,10 +1,11 @@
 // The facts that a host of a domain tells the others: its volumes and keys, and why it can't run a workload.
 
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Placing {
     func domainFacts(_ keeper: InstanceSupervisor, _ uses: VolumeUses, at now: MonotonicTime)

@@ -4,10 +4,11 @@
 // fails puts it in force, and all others follow it as they do any order. Once an instance has proved the version, `mesh apply`
 // sends its order again with a later number, which ends the fallback. So a proof wins over a failure in another part of a cut.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Placing {
     /// Call it when the order or the former order about a workload has changed.

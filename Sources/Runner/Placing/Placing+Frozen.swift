@@ -2,10 +2,11 @@
 // (`GeneratedVolume`), goes to the data at its next start, and its directory never counts as the volume.
 
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Placing {
     /// The homes of a spec's untied volumes, as other orders name them.

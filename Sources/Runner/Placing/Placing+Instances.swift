@@ -1,9 +1,10 @@
 // This host's instances in its status, for `mesh ps` on other hosts.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Runner {
     func showInstances(_ placing: Placing, at now: MonotonicTime) {

@@ -1,9 +1,10 @@
 // Orders on their way to the placer: from `mesh`, from the disk, and from the domain's store.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Placing {
     func order(of name: WorkloadName) -> PlacementOrder? { orders[PlacementOrder.key(of: name)]?.order }

@@ -1,8 +1,10 @@
 // Two machines must not be one host. The one that was restored last stays, and the other ends all that it runs.
 
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension HostRestoration {
     /// Nil also where the file is of an issuer that this host had before it joined anew.

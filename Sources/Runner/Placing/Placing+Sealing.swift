@@ -1,10 +1,12 @@
 // The border between this host and the domain's store: orders and statuses are sealed on their way out, and opened on their way in.
 
 import Glibc
+import Identity
 import Placement
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct SealWatch {
     var sealing = OrderSealing(seed: Sealer.random())

@@ -13,6 +13,7 @@ import Placement
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct SharedStore {
     fileprivate static let statusPrefix = "sheet:"

@@ -2,7 +2,7 @@
 
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension Placing {
     static func item(_ usages: [Slot: InstanceScaler.Usage]) -> CBOR {

@@ -9,10 +9,12 @@
 //   All orders lie on this host's disk, and are read at the start. So no store that is empty or lost forgets any.
 
 import Glibc
+import Identity
 import Placement
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 final class Placing {
     let scope: OrderScope

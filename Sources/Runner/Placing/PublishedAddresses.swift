@@ -2,8 +2,9 @@
 // host's to open.
 
 import Glibc
-import SidecarProtocol
+import Identity
 import SystemIO
+import Workloads
 
 enum PublishedAddresses {
     /// The first one that this host doesn't have.

@@ -1,10 +1,11 @@
 // The files that come with an order are written to this host's volumes. Frozen files never replace data (`GeneratedVolume`).
 
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Runner {
     func putFiles(of spec: WorkloadSpec) throws(RunnerFailure) {

@@ -3,10 +3,11 @@
 // The runner gives itself an order for `mesh/gateway`, which is then kept and reloaded like any other workload.
 
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct GatewayWatch {
     /// Whether orders have changed since the gateway's was written.

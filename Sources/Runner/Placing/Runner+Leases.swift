@@ -3,8 +3,8 @@
 import Glibc
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Runner {
     /// Renews the leases, hands their deadlines to the launches, and kills those whose lease is lost.

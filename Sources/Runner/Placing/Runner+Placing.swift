@@ -1,10 +1,11 @@
 // The runner carries out its placers' decisions.
 
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Runner {
     /// Has the placers decide, and the keeper follow, until nothing more is to be done now.

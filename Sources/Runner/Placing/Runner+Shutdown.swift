@@ -3,7 +3,7 @@
 
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 extension Runner {
     func beginHandOver(at now: MonotonicTime) {

@@ -8,9 +8,10 @@
 //   starts again.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct StoreRelay {
     /// What a reply on the reading connection is about, in the order of the requests.

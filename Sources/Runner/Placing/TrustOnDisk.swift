@@ -2,9 +2,11 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct TrustOnDisk {
     private let paths: MeshPaths

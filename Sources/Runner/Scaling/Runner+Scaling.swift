@@ -2,8 +2,8 @@
 
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct Scaling {
     var watch = UsageWatch()

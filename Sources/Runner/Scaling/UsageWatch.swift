@@ -2,8 +2,8 @@
 
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct UsageWatch {
     private struct Series {

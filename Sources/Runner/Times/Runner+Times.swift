@@ -2,9 +2,10 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 extension Runner {
     /// Follows a spec's schedule from now on, or from where an earlier runner was.

@@ -3,10 +3,11 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct ImageUpdates {
     var timetable = Timetable()

@@ -1,12 +1,15 @@
 // The admin socket's answers.
 
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 extension Driver {
     func respond(to request: AdminRequest, _ answer: @escaping (AdminResponse) -> Void) {

@@ -1,7 +1,10 @@
 // What is told of the channels between workloads.
 
+import Identity
+import SidecarLogic
 import SidecarProtocol
 import Transport
+import Workloads
 
 extension Driver {
     /// With whom the program shares channels now, and how that goes.

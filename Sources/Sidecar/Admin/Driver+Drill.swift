@@ -2,6 +2,7 @@
 
 import Logging
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Transport
 

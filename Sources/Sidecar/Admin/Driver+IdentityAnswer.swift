@@ -1,9 +1,12 @@
 // `GET /identity`: what this sidecar proves itself with, until when, and what its peers do.
 
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 extension Driver {
     func identityAnswer() -> AdminResponse {

@@ -1,8 +1,10 @@
 // What is told of the instances of callees, each as this caller knows it.
 
+import Identity
 import Primitives
-import SidecarProtocol
+import SidecarLogic
 import Transport
+import Workloads
 
 extension Driver {
     static func write(_ known: MeshStatus.CalleeInstance, to json: inout JSONWriter) {

@@ -1,10 +1,13 @@
 // `GET /metrics`: names of linkerd's and istio's TCP metrics where they fit, and our own.
 
 import Glibc
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 extension Driver {
     func metricsText() -> String {

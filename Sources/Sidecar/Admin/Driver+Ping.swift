@@ -1,10 +1,13 @@
 // `POST /ping`: how the sidecar stands to another workload, and how far away it is.
 
+import Identity
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 extension Driver {
     /// - Parameter body: `namespace/name`.

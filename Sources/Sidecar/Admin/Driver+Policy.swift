@@ -1,12 +1,15 @@
 // The signed policy between core, node and disk, and what it did.
 
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 extension Driver {
     private var policyPath: String { instanceFolder + "/" + MeshPaths.policyName }

@@ -11,8 +11,9 @@ import Glibc
 import Logging
 import NIOCore
 import Primitives
-import SidecarProtocol
+import SidecarLogic
 import Transport
+import Workloads
 
 extension Driver {
     /// For requests that are under way, and for a leader's handover. New connections wait meanwhile.

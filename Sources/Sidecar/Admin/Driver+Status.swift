@@ -1,12 +1,15 @@
 // `GET /status`: the sidecar at one glance.
 
 import Glibc
+import Identity
 import NIOCore
 import Primitives
 import ReplicatedState
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 extension Driver {
     func statusAnswer() -> AdminResponse {

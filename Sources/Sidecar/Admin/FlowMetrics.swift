@@ -3,6 +3,7 @@
 import Primitives
 import SidecarProtocol
 import Transport
+import Workloads
 
 /// Counts that aren't a flow's.
 struct SidecarCounters {

@@ -1,5 +1,6 @@
 // What the signed policy did here: how soon cuts came, and what its last change ended.
 
+import Identity
 import Primitives
 import SidecarProtocol
 import Transport

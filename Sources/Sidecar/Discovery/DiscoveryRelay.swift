@@ -13,12 +13,14 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import Primitives
-import SidecarProtocol
+import SidecarLogic
 import SystemIO
 import Transport
+import Workloads
 
 final class DiscoveryRelay {
     private struct Network: Hashable {

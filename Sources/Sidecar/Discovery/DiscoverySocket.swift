@@ -1,10 +1,11 @@
 // A socket of the relay for mDNS and SSDP, on the event loop.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 final class DiscoverySocket: SocketUser {
     let descriptor: Int32

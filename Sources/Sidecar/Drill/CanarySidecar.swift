@@ -1,10 +1,13 @@
 // One end of a drill: a sidecar's core and its sessions, without a workload.
 
+import Identity
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// Runs the core of a canary as `Driver` runs the workload's: its inputs, its links, and its flows up to
 /// where a socket of a workload would begin.

@@ -8,11 +8,13 @@
 //   the real flows is the code, the event loop and the kernel, which is what the drill measures. Each
 //   millisecond both ends of each flow write 256 bytes.
 
+import Identity
 import NIOCore
 import Primitives
-import SidecarProtocol
+import SidecarLogic
 import SystemIO
 import Transport
+import Workloads
 
 final class DrillRun {
     typealias Outcome = Result<CutDrill, DrillFailure>

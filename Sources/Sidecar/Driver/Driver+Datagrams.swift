@@ -2,12 +2,15 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 extension Driver: DatagramOwner {
     // MARK: Outbound

@@ -1,12 +1,15 @@
 // What the core decides, carried out.
 
 import CLinuxShims
+import Identity
 import Logging
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 extension Driver {
     func perform(_ effect: SidecarCore.Effect) {

@@ -1,11 +1,14 @@
 // The own certificate: asked for at the start, renewed while the workload runs.
 
 import Glibc
+import Identity
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 extension Driver {
     /// With new keys each time: nothing that is stolen of an old process or certificate lasts. One request at

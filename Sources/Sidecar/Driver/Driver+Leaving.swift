@@ -3,9 +3,10 @@
 // A PING follows the VERDICTS on each session, and every OPEN that was under way arrives before its PONG. A peer's session may
 // answer before its core has read the VERDICTS of the same packet, so a second PING follows the first.
 
+import Identity
 import NIOCore
 import Primitives
-import SidecarProtocol
+import SidecarLogic
 import SystemIO
 import Transport
 

@@ -1,11 +1,14 @@
 // Sessions with the sidecars of peers.
 
+import Identity
 import Logging
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 extension Driver: PeerLinkDelegate {
     func dial(_ id: LinkID, _ target: DialTarget) {

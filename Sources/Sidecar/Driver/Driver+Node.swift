@@ -5,6 +5,7 @@ import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// What a driver keeps of a node that it misses.
 struct NodeSearch {

@@ -1,9 +1,11 @@
 // Connections that one side asks the other for, since it can't make them itself.
 
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport

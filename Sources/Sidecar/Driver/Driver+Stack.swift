@@ -3,12 +3,15 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 extension Driver: StackClientDelegate {
     private var isSlirp: Bool { network?.datapath == .slirp }

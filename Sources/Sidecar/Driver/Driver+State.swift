@@ -2,14 +2,17 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import Primitives
 import ReplicatedState
+import SidecarLogic
 import SidecarProtocol
 import StateFiles
 import SystemIO
 import Transport
+import Workloads
 
 extension Driver {
     /// Takes a folder for this replica, before the certificate is asked for, which names its slot.
@@ -133,7 +136,7 @@ extension Driver {
     func listenForState() {
         guard let network, let state, core.configuration.consistency != .witness else { return }
         if network.datapath == .slirp {
-            return listenInStack(range.state.address, SidecarCore.statePort)
+            return listenInStack(range.state.address, MeshRange.statePort)
         }
         do {
             let socket = try meshListeners.open(range.state)

@@ -16,14 +16,17 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import Primitives
 import ReplicatedState
+import SidecarLogic
 import SidecarProtocol
 import StateFiles
 import SystemIO
 import Transport
+import Workloads
 
 final class Driver {
     let loop: any EventLoop

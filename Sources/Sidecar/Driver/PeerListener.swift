@@ -1,10 +1,12 @@
 // The sidecar's own listening sockets, in the host's network: where peers' sidecars dial it.
 
 import Glibc
+import Identity
 import NIOCore
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 final class PeerListener {
     /// What announcements carry, the best first.

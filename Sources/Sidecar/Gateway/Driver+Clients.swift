@@ -2,9 +2,12 @@
 // connection is lent, and to other hosts its bytes go by the session.
 
 import Glibc
+import Identity
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// What a client's flow holds beside its socket.
 struct OutsideClient {

@@ -4,9 +4,10 @@
 import Glibc
 import Logging
 import NIOCore
-import SidecarProtocol
+import SidecarLogic
 import SystemIO
 import Transport
+import Workloads
 
 struct GatewaySockets {
     fileprivate var open: [(line: Publication, descriptor: Int32)] = []

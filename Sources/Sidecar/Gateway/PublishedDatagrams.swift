@@ -2,10 +2,13 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Transport
+import Workloads
 
 /// Belongs to the event loop.
 final class PublishedDatagrams: SocketUser {

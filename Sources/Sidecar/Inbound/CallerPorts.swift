@@ -4,7 +4,7 @@
 // see that very port each time. So sockets in M share it, and all but one are connected to a port of the workload: the
 // kernel gives each its answers, and the remaining one everything else. On `slirp` this table does the same for frames.
 
-import SidecarProtocol
+import Identity
 
 final class CallerPorts {
     private var bySource: [Endpoint: [InboundAssociation]] = [:]

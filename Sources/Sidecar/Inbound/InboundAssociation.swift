@@ -1,6 +1,7 @@
 // A peer's UDP association, delivered to the workload.
 
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
 import Primitives

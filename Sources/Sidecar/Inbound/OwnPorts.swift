@@ -4,11 +4,12 @@
 // were let go: while it is open the program couldn't take the port for itself. The bytes never leave the workload's network.
 
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
-import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 final class OwnPorts {
     private final class Listener: SocketUser {

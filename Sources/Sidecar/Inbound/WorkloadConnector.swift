@@ -1,6 +1,7 @@
 // The way into the workload: connections to the ports that it serves.
 
 import Glibc
+import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol

@@ -1,6 +1,6 @@
 // The ways to a port of the workload, in the order in which they are tried.
 
-import SidecarProtocol
+import Identity
 
 /// A namespace, the address that the workload shall see, and the one that it may listen on.
 struct WorkloadRoute {

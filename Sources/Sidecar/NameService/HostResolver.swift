@@ -2,10 +2,12 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 /// Asks it on threads, since it blocks: so many at once, and what comes beyond waits for its turn.
 final class HostResolver {

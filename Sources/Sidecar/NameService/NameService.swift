@@ -2,12 +2,13 @@
 // docker ask the one at 127.0.0.11, and configs of the host name its own resolver, such as 127.0.0.53.
 
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// Reads questions, hands them to the core, and writes the core's answers.
 final class NameService {

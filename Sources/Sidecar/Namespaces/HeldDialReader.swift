@@ -1,7 +1,6 @@
 // Connections and datagrams of the workload that found no listener in M, as the kernel tells of them while it holds them.
 
 import CLinuxShims
-import SidecarProtocol
 
 enum HeldDialReader {
     private static let batch = 64

@@ -19,9 +19,9 @@
 import CLinuxShims
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// A kind of blank socket, and where it lives.
 struct SocketKind: Hashable, Sendable {

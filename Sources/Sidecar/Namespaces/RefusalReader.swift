@@ -3,7 +3,7 @@
 
 import CLinuxShims
 import Glibc
-import SidecarProtocol
+import Workloads
 
 /// Hears the kernel's refusals in the network namespace of the thread that makes it. Without packet sockets
 /// it hears nothing.

@@ -2,7 +2,8 @@
 
 import NIOCore
 import Primitives
-import SidecarProtocol
+import SidecarLogic
+import Workloads
 
 extension Driver {
     /// A program may connect with its first instructions, to an address that it kept from an earlier run. The

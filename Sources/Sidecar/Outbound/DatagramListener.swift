@@ -1,6 +1,7 @@
 // The workload's way out by UDP: one socket a virtual address and port, and the associations on it.
 
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
 import Primitives

@@ -1,10 +1,12 @@
 // Connections and datagrams of the workload that find no listener, while their callee is asked.
 
+import Identity
 import Logging
 import NIOCore
 import Primitives
-import SidecarProtocol
+import SidecarLogic
 import Transport
+import Workloads
 
 extension Driver {
     /// - Parameter release: called once, when there is a listener or the callee has none. Whoever holds it looks by itself.

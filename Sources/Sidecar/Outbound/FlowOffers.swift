@@ -1,7 +1,9 @@
 // Flows of the workload that an instance of their callee is asked for, while others could take them.
 
+import Identity
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Transport
 

@@ -1,8 +1,8 @@
 // The workload's way out: listeners on its peers' virtual addresses.
 
 import Glibc
+import Identity
 import NIOCore
-import SidecarProtocol
 import SystemIO
 import Transport
 

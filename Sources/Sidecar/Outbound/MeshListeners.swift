@@ -2,10 +2,11 @@
 // while there is no sidecar waits for the next one in place of being refused.
 
 import Glibc
+import Identity
 import NIOCore
-import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 final class MeshListeners {
     private let sockets: NamespaceThread

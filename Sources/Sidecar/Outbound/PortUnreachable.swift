@@ -1,7 +1,7 @@
 // ICMP "port unreachable" (RFC 792, RFC 4443), for a datagram that a peer's workload refused.
 
 import Glibc
-import SidecarProtocol
+import Identity
 import SystemIO
 import Transport
 

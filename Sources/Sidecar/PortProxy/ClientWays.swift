@@ -1,8 +1,9 @@
 // From which address the program sees a client from outside, whether that came by a port of its own or by a gateway.
 
+import Identity
 import Primitives
-import SidecarProtocol
 import Synchronization
+import Workloads
 
 /// One table for the door's thread and the event loop.
 final class SharedStandIns: Sendable {

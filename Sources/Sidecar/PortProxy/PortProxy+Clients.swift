@@ -2,10 +2,12 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 extension PortProxy {
     // MARK: New clients

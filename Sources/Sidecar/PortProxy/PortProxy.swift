@@ -18,12 +18,14 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Logging
 import Primitives
 import SidecarProtocol
 import Synchronization
 import SystemIO
 import Transport
+import Workloads
 
 /// `@unchecked Sendable`: what is shared is under `lock` or atomic; everything else belongs to the thread.
 final class PortProxy: @unchecked Sendable {

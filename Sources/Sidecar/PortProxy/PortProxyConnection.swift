@@ -2,9 +2,10 @@
 // counting references.
 
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import Synchronization
+import Workloads
 
 struct PortProxyConnection {
     enum Stage {

@@ -2,10 +2,12 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// Belongs to the door's thread.
 final class PortProxyDatagrams {

@@ -1,6 +1,8 @@
+import Identity
 import Primitives
 import SidecarProtocol
 import Transport
+import Workloads
 
 extension FlowRecord {
     /// The record's members, as lines of a records file and `GET /flows` show them.

@@ -2,10 +2,12 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// One instance's records file, with its chain of hashes and its older files.
 ///

@@ -1,8 +1,10 @@
 // Lines of a records file, on their way to it.
 
+import Identity
 import Primitives
 import SidecarProtocol
 import Transport
+import Workloads
 
 /// Gathers lines, with their chain and the signatures that are due between them. What it holds counts
 /// once it is written: its owner takes `chain` and `signer` over then, and else drops both.

@@ -8,9 +8,11 @@
 // Those that run have a folder in the runtime folder, and hold a lock on the file that they write.
 
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
+import Workloads
 
 struct RecordSweeper {
     private let paths: MeshPaths

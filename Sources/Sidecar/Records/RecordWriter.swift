@@ -11,10 +11,12 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// Takes records on the event loop and writes them on a thread of its own.
 ///

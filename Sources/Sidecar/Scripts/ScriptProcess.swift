@@ -4,9 +4,9 @@ import CLinuxShims
 import CLua
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 enum ScriptProcess {
     private static let channel = ScriptLaunch.channelDescriptor

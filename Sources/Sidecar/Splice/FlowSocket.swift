@@ -14,6 +14,7 @@
 //   `hasInput` remembers it until a read has found nothing more.
 
 import Glibc
+import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol

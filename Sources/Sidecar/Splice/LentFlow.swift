@@ -4,6 +4,7 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol

@@ -12,6 +12,7 @@
 //   why on the stream, and this flow waits for the word.
 
 import Glibc
+import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol

@@ -9,12 +9,15 @@
 //   The core decides on each stream, as on a flow. A publisher's sidecar gets credit for what the state here
 //   has taken, so that what waits anywhere is bounded.
 
+import Identity
 import Logging
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 final class ChannelHub: TurnUser {
     typealias Message = (channel: [UInt8], text: [UInt8])

@@ -1,12 +1,13 @@
 // The shell around a replica: what it decides is carried out here, on the state's thread.
 
 import Glibc
+import Identity
 import Primitives
 import ReplicatedState
-import SidecarProtocol
 import StateFiles
 import SystemIO
 import Transport
+import Workloads
 
 /// A replica's shell, whatever the kind of the replica.
 protocol ReplicaDriving: StateLoopOwner {

@@ -17,9 +17,9 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
 import ReplicatedState
-import SidecarProtocol
 import SystemIO
 import Transport
 

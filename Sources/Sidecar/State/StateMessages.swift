@@ -4,6 +4,7 @@
 import Primitives
 import ReplicatedState
 import SidecarProtocol
+import Workloads
 
 /// Everything that the state's process knows of its workload.
 struct StateSettings: Equatable, Sendable {

@@ -13,10 +13,10 @@
 import CLinuxShims
 import Glibc
 import Primitives
-import SidecarProtocol
 import StateFiles
 import SystemIO
 import Transport
+import Workloads
 
 enum StateProcess {
     /// - Returns: the exit code.

@@ -2,7 +2,6 @@
 
 import Primitives
 import ReplicatedState
-import SidecarProtocol
 import Transport
 
 /// `@unchecked Sendable`: everything is touched under `lock` only.

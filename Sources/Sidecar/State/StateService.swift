@@ -14,10 +14,10 @@
 import Glibc
 import NIOCore
 import Primitives
-import SidecarProtocol
 import StateFiles
 import SystemIO
 import Transport
+import Workloads
 
 /// All calls come on the event loop.
 final class StateService: SocketUser, TurnUser {

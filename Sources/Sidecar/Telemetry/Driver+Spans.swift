@@ -1,5 +1,6 @@
 import Logging
-import SidecarProtocol
+import SidecarLogic
+import Workloads
 
 extension Driver {
     /// Begins, changes or ends the export of spans, as the configuration says.

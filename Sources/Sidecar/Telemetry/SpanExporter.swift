@@ -1,10 +1,13 @@
 // Ended flows to a collector, by OTLP over HTTP. Where the config names none, nothing of this is made.
 
+import Identity
 import NIOCore
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// Posts spans from the event loop, one request at a time, beside the traffic: it never waits for the
 /// collector. What finds no room is dropped and counted (`SpanQueue`).

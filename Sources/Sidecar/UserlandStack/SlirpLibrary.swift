@@ -1,6 +1,6 @@
 import CSlirp
 import Glibc
-import SidecarProtocol
+import Workloads
 
 /// libslirp's functions. Only the user-space stack loads them: with glib they would cost every sidecar a millisecond at its start.
 struct SlirpLibrary {

@@ -1,9 +1,10 @@
 import CSlirp
 import Glibc
 import Primitives
-import SidecarProtocol
+import SidecarLogic
 import SystemIO
 import Transport
+import Workloads
 
 /// What libslirp calls back for. Every call comes from within one of `SlirpStack`'s own.
 protocol SlirpDelegate: AnyObject {

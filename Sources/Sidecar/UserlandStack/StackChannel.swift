@@ -1,7 +1,7 @@
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
 
 /// One end of the socket between sidecar and userland stack: non-blocking, one message a packet, with a

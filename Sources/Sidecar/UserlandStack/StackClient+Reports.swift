@@ -2,8 +2,10 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
+import SidecarLogic
+import Workloads
 
 extension StackClient {
     func takeReports() {

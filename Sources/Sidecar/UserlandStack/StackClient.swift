@@ -12,11 +12,13 @@
 //   breaks the protocol, or names addresses that aren't the workload's to name, ends it.
 
 import Glibc
+import Identity
 import NIOCore
 import Primitives
-import SidecarProtocol
+import SidecarLogic
 import SystemIO
 import Transport
+import Workloads
 
 package final class StackClient {
     package struct Settings {

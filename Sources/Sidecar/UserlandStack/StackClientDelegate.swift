@@ -1,7 +1,10 @@
 import Glibc
+import Identity
+import SidecarLogic
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// What the workload does through its TAP. All calls come on the client's event loop.
 package protocol StackClientDelegate: AnyObject {

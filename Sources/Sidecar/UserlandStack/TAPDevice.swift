@@ -1,7 +1,9 @@
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
+import SidecarLogic
+import Workloads
 
 /// The workload's TAP: frames in and out, and a queue for those that it doesn't take at once. A frame of
 /// libslirp's is never dropped while there is room: a lost one stalls its connection for a second.

@@ -18,10 +18,12 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
+import SidecarLogic
 import SystemIO
 import Transport
+import Workloads
 
 package final class UserlandStack {
     private var gate: StackGate

@@ -1,8 +1,9 @@
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import Transport
+import Workloads
 
 /// The life of the userland stack's process, from its arguments to its end.
 package enum UserlandStackProcess {

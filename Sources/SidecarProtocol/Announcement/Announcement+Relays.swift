@@ -1,13 +1,14 @@
 // Which of an announcement's endpoints are a relay's. They stand among the others, so that who doesn't know this
 // extension reaches the callee by them, too.
 
+import Identity
 import Primitives
 
 extension Announcement {
     /// Of the extensions: a byte, with a bit for each endpoint from the lowest on.
     private static let relaysKey = "relays"
 
-    mutating func mark(relays: Set<Endpoint>) {
+    package mutating func mark(relays: Set<Endpoint>) {
         let bits = endpoints.indices.filter { relays.contains(endpoints[$0]) }
         extensions[Announcement.relaysKey] =
             bits.isEmpty ? nil : [bits.reduce(0) { $0 | 1 << UInt8(truncatingIfNeeded: $1) }]

@@ -9,6 +9,7 @@
 //   Of one instance the greatest (incarnation, sequence) counts. The time to live runs on the
 //   receiver's clock from the moment of receipt, and is cut off where the certificate ends.
 
+import Identity
 import Primitives
 
 package struct Announcement: Hashable, Sendable {

@@ -1,3 +1,4 @@
+import Identity
 import Primitives
 
 /// Why an announcement or a tombstone is refused.

@@ -13,6 +13,7 @@
 //
 //   The time to live runs on this host's monotonic clock from receipt.
 
+import Identity
 import Overlay
 import Primitives
 
@@ -33,7 +34,7 @@ package struct AnnouncementStore: Sendable {
         package let id: UpdateID
         package let expires: MonotonicTime
         /// It says nothing else than the one before it.
-        let isRenewal: Bool
+        package let isRenewal: Bool
         fileprivate let arrived: MonotonicTime
         fileprivate let ageAtArrival: MonotonicTime.Span
 
@@ -85,7 +86,7 @@ package struct AnnouncementStore: Sendable {
     private var bundle: TrustBundle
     private let discoveryKey: DiscoveryKey
     /// Where hosts announce themselves.
-    let hostsTopic: TopicID
+    package let hostsTopic: TopicID
     private let capacity: NodeCapacity
     private var chains: [[UInt8]: Chain] = [:]
     private var entries: [TopicID: [InstanceID: Entry]] = [:]
@@ -147,6 +148,11 @@ package struct AnnouncementStore: Sendable {
     package func burials(on topic: TopicID) -> [Burial] {
         burials.filter { $0.topics.contains(topic) }
     }
+
+    /// Of the bytes as they were signed.
+    package static func updateID(of signed: [UInt8]) -> UpdateID {
+        SHA256.hash(signed).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
+    }
 }
 
 package enum StoreRefusal: Error, Equatable, Sendable, CustomStringConvertible {
@@ -173,7 +179,7 @@ package enum StoreRefusal: Error, Equatable, Sendable, CustomStringConvertible {
 
 extension StoreRefusal {
     /// No honest node would have passed it on, whatever trust bundle it has.
-    var isForgery: Bool {
+    package var isForgery: Bool {
         switch self {
         case .announcement(let error):
             switch error {
@@ -237,7 +243,7 @@ extension AnnouncementStore {
 }
 
 extension AnnouncementStore.Chain {
-    func isValid(at now: WallTime) -> Bool {
+    package func isValid(at now: WallTime) -> Bool {
         now < verified.validUntil + Limits.peerClockSkew
     }
 }
@@ -289,7 +295,8 @@ extension AnnouncementStore {
                 at: now.monotonic)
             memories[announcement.instance]?.topics.insert(announcement.topic)
             entries[announcement.topic, default: [:]][announcement.instance] = Entry(
-                announcement: announcement, bytes: bytes, id: UpdateIndex.id(of: bytes), expires: expires,
+                announcement: announcement, bytes: bytes, id: AnnouncementStore.updateID(of: bytes),
+                expires: expires,
                 isRenewal: known.map { announcement.renews($0.announcement) } ?? false,
                 arrived: now.monotonic, ageAtArrival: age)
             if known == nil { announcementCount += 1 }
@@ -366,7 +373,8 @@ extension AnnouncementStore {
             tombstone.instance, incarnation: tombstone.incarnation, until: now + Limits.announcementLife,
             at: now)
         let burial = Burial(
-            tombstone: tombstone, bytes: bytes, id: UpdateIndex.id(of: bytes), leaf: chain.leaf.encoded,
+            tombstone: tombstone, bytes: bytes, id: AnnouncementStore.updateID(of: bytes),
+            leaf: chain.leaf.encoded,
             issuer: chain.issuer.encoded, topics: chain.topics)
         memories[tombstone.instance]?.tombstone = burial
         for topic in memories[tombstone.instance]?.topics ?? [] {

@@ -10,6 +10,7 @@
 //   It is sealed to the callee's static key by the Noise pattern N: those between learn that a host wants something of
 //   an instance. What is inside proves itself by the caller's leaf, as an announcement does.
 
+import Identity
 import Primitives
 
 /// By which a connection that was asked for is known: 16 random bytes, used once.
@@ -171,4 +172,23 @@ extension Limits {
     /// Requests that a callee opens at once, and each second after those.
     package static let callRequestsBurst = 64
     package static let callRequestsPerSecond: UInt64 = 16
+
+    /// Requests to call back that are known again when they come by another way; the oldest half goes at once.
+    static let passedCallsMaximum = 4_096
+}
+
+/// The newest numbers, so that each is passed on once.
+package struct PassedCalls: Sendable {
+    private var newer: Set<CallNumber> = []
+    private var older: Set<CallNumber> = []
+
+    package init() {}
+
+    /// - Returns: false where it is known.
+    package mutating func insert(_ number: CallNumber) -> Bool {
+        guard !newer.contains(number), !older.contains(number) else { return false }
+        if newer.count >= Limits.passedCallsMaximum / 2 { (older, newer) = (newer, []) }
+        newer.insert(number)
+        return true
+    }
 }

@@ -1,3 +1,4 @@
+import Identity
 import Primitives
 
 /// The end of one incarnation of an instance, signed by itself beforehand and left with its node, which

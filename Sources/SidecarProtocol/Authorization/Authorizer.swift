@@ -6,7 +6,9 @@
 // a peer that has stated an equal policy head within the lease. While a newer policy is on its way from
 // one to the other, each goes on by the newest that it has.
 
+import Identity
 import Primitives
+import Workloads
 
 /// The answer to one question, with the rule that decided it as records print it.
 package struct Decision: Hashable, Sendable {
@@ -16,11 +18,11 @@ package struct Decision: Hashable, Sendable {
     /// By which rule a policy that is only tried would deny it.
     package var objection: String?
 
-    static func allow(_ rule: String) -> Decision {
+    package static func allow(_ rule: String) -> Decision {
         Decision(isAllowed: true, rule: rule, reason: .finished)
     }
 
-    static func deny(_ rule: String, _ reason: CloseReason = .policy) -> Decision {
+    package static func deny(_ rule: String, _ reason: CloseReason = .policy) -> Decision {
         Decision(isAllowed: false, rule: rule, reason: reason)
     }
 }
@@ -28,38 +30,58 @@ package struct Decision: Hashable, Sendable {
 /// What one sidecar decides by. Every change raises the gate's epoch.
 package struct Authorizer {
     package let gate: DecisionGate
-    @Boxed private(set) var configuration: WorkloadConfiguration
+    @Boxed package private(set) var configuration: WorkloadConfiguration
     private var rules: ConfiguredRules
     /// Where the program listens, for a configuration that doesn't say.
-    private(set) var found: [ServicePort] = []
+    package private(set) var found: [ServicePort] = []
     /// This sidecar's own end of validity and policy head; nil before its first certificate.
-    private(set) var standing: Standing?
+    package private(set) var standing: Standing?
     /// Nil before the first signed policy.
-    private(set) var policy: PolicyInForce?
+    package private(set) var policy: PolicyInForce?
 
-    struct Standing: Hashable {
-        var notAfter: WallTime
+    package struct Standing: Hashable {
+        package var notAfter: WallTime
         /// The newest policy that the own certificate says there is: nothing older is decided by.
-        var head: PolicyHead
-        @Boxed var subject: PolicySubject
+        package var head: PolicyHead
+        @Boxed package var subject: PolicySubject
         /// Of the domain, whose id stands for the head before any policy.
-        var domain: TrustDomainID
+        package var domain: TrustDomainID
+
+        package init(notAfter: WallTime, head: PolicyHead, subject: PolicySubject, domain: TrustDomainID) {
+            self.notAfter = notAfter
+            self.head = head
+            self.subject = subject
+            self.domain = domain
+        }
     }
 
     /// The other end of a flow, as its session proves it.
-    struct Peer: Hashable {
-        @Boxed var subject: PolicySubject
+    package struct Peer: Hashable {
+        @Boxed package var subject: PolicySubject
         /// The end of its certificate, the allowed skew included.
-        var notAfter: WallTime
+        package var notAfter: WallTime
         /// The head that it last stated, and when.
-        var head: PolicyHead?
-        var statedAt = MonotonicTime(nanoseconds: 0)
+        package var head: PolicyHead?
+        package var statedAt: MonotonicTime
         /// Whether it has ever stated a head that was one's own.
-        var hasAgreed = false
+        package var hasAgreed: Bool
         /// A lease after it last did; before, a lease after the session began.
-        var leaseEnd: MonotonicTime
+        package var leaseEnd: MonotonicTime
 
-        var workload: WorkloadName { subject.workload }
+        package init(
+            subject: PolicySubject, notAfter: WallTime, head: PolicyHead? = nil,
+            statedAt: MonotonicTime = MonotonicTime(nanoseconds: 0), hasAgreed: Bool = false,
+            leaseEnd: MonotonicTime
+        ) {
+            self.subject = subject
+            self.notAfter = notAfter
+            self.head = head
+            self.statedAt = statedAt
+            self.hasAgreed = hasAgreed
+            self.leaseEnd = leaseEnd
+        }
+
+        package var workload: WorkloadName { subject.workload }
     }
 
     package init(configuration: WorkloadConfiguration, gate: DecisionGate) {
@@ -68,44 +90,44 @@ package struct Authorizer {
         rules = ConfiguredRules(configuration)
     }
 
-    mutating func adopt(_ configuration: WorkloadConfiguration) {
+    package mutating func adopt(_ configuration: WorkloadConfiguration) {
         self.configuration = configuration
         rules = ConfiguredRules(configuration)
         gate.raise()
     }
 
-    mutating func adopt(found: [ServicePort]) {
+    package mutating func adopt(found: [ServicePort]) {
         self.found = found
         gate.raise()
     }
 
-    var serves: [ServicePort] { rules.serves ?? found }
+    package var serves: [ServicePort] { rules.serves ?? found }
 
-    mutating func adopt(_ standing: Standing) {
+    package mutating func adopt(_ standing: Standing) {
         guard standing != self.standing else { return }
         self.standing = standing
         gate.raise()
     }
 
-    mutating func adopt(_ policy: PolicyInForce) {
+    package mutating func adopt(_ policy: PolicyInForce) {
         self.policy = policy
         gate.raise()
     }
 
     /// A beacon came. Nothing that was denied is allowed by an old epoch, so none is raised.
-    mutating func prolong(until end: MonotonicTime?) { policy?.freshUntil = end }
+    package mutating func prolong(until end: MonotonicTime?) { policy?.freshUntil = end }
 
     /// Something else that a decision rests on has changed: a peer's verdict, a certificate's end.
-    func raise() { gate.raise() }
+    package func raise() { gate.raise() }
 
     /// What this sidecar states, and what a peer must state: one, or two policies of one epoch.
-    var heads: [PolicyHead] {
+    package var heads: [PolicyHead] {
         if let policy { return policy.policies.map(\.head) }
         return standing.map { [.initial(of: $0.domain)] } ?? []
     }
 
     /// Whether the own certificate knows of a policy that isn't here.
-    var isBehind: Bool {
+    package var isBehind: Bool {
         guard let standing else { return false }
         guard policy != nil else { return standing.head.epoch > 0 }
         guard let held = heads.first else { return false }
@@ -132,7 +154,7 @@ private struct ConfiguredRules {
 
 extension Authorizer {
     /// The caller's decision: may the own workload open a flow to `port` of `peer`?
-    func mayCall(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
+    package func mayCall(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
         let named = mayName(peer.workload, port: port.port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
         if let refusal = refusal(of: peer, at: now) { return refusal }
@@ -140,21 +162,21 @@ extension Authorizer {
     }
 
     /// The callee's decision: may `peer` open a flow to `port` of the own workload?
-    func mayAccept(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
+    package func mayAccept(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
         let served = mayServe(peer, port: port, at: now)
         guard served.isAllowed else { return served }
         return refusal(of: peer, at: now) ?? served
     }
 
     /// By configuration and policy: what the verdicts say, whose reader keeps its own leases.
-    func mayServe(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
+    package func mayServe(_ peer: Peer, port: ServicePort, at now: Now) -> Decision {
         let named = mayServe(peer.workload, port: port)
         guard named.isAllowed, let standing else { return named.isAllowed ? .withoutCertificate : named }
         return decide(.flow(from: peer.subject, to: standing.subject, port), onTopOf: named, at: now)
     }
 
     /// By `calls` alone, which name a workload and perhaps a port.
-    func mayName(_ target: WorkloadName, port: UInt16) -> Decision {
+    package func mayName(_ target: WorkloadName, port: UInt16) -> Decision {
         for (call, name) in rules.calls
         where call.target == target && (call.port == nil || call.port == port) {
             return .allow(name)
@@ -163,7 +185,7 @@ extension Authorizer {
     }
 
     /// By `serves` and `accepts` alone. A workload without a name of its own serves nobody.
-    func mayServe(_ caller: WorkloadName, port: ServicePort) -> Decision {
+    package func mayServe(_ caller: WorkloadName, port: ServicePort) -> Decision {
         guard configuration.isNamed else { return .deny("workload has no name") }
         guard serves.contains(port) || caller == .gateway && configuration.gatewayPorts.contains(port) else {
             return .deny("not in serves")
@@ -193,7 +215,7 @@ extension Authorizer {
 
     /// What a policy has against state that passes between the instances of one workload: rules are about
     /// flows, but revocations, locks and missing beacons stop it.
-    func refusalOfState(from peer: Peer, at now: Now) -> Decision? {
+    package func refusalOfState(from peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
         if isBehind { return .deny("policy \(standing.head.epoch) hasn't come yet") }
         guard let verdict = policy?.refusal(of: [standing.subject, peer.subject], at: now) else { return nil }
@@ -201,7 +223,7 @@ extension Authorizer {
     }
 
     /// Nil where identity, policy head and lease of both ends stand.
-    func refusal(of peer: Peer, at now: Now) -> Decision? {
+    package func refusal(of peer: Peer, at now: Now) -> Decision? {
         guard let standing else { return .withoutCertificate }
         guard now.wall < standing.notAfter else { return .deny("own certificate has ended", .expiry) }
         guard now.wall < peer.notAfter else { return .deny("peer's certificate has ended", .expiry) }
@@ -212,16 +234,11 @@ extension Authorizer {
     }
 
     /// Why nobody may have a session with this certificate; nil where one may.
-    func isRevoked(_ subject: PolicySubject) -> Bool { policy?.isRevoked(subject) ?? false }
+    package func isRevoked(_ subject: PolicySubject) -> Bool { policy?.isRevoked(subject) ?? false }
 
-    var isOwnRevoked: Bool { standing.map { isRevoked($0.subject) } ?? false }
+    package var isOwnRevoked: Bool { standing.map { isRevoked($0.subject) } ?? false }
 }
 
 extension Decision {
     fileprivate static let withoutCertificate = Decision.deny("no certificate of one's own yet", .expiry)
-}
-
-extension WorkloadConfiguration.Call {
-    /// As in the config: `default/web` or `default/web:8080`.
-    package var spelling: String { port.map { "\(target):\($0)" } ?? target.description }
 }

@@ -4,6 +4,7 @@
 // So a name that was asked for is looked up again and again, and its addresses stay allowed while they are
 // in the answer, and for some time after.
 
+import Identity
 import Primitives
 
 /// What the host's resolver says of a name.
@@ -15,11 +16,16 @@ package enum NameLookup: Hashable, Sendable {
     case failure
 }
 
-struct EgressNames: Sendable {
+package struct EgressNames: Sendable {
     /// A question of the workload's resolver.
-    struct Question: Hashable, Sendable {
-        var query: QueryID
-        var wantsV6: Bool
+    package struct Question: Hashable, Sendable {
+        package var query: QueryID
+        package var wantsV6: Bool
+
+        package init(query: QueryID, wantsV6: Bool) {
+            self.query = query
+            self.wantsV6 = wantsV6
+        }
     }
 
     private struct Name {
@@ -33,25 +39,28 @@ struct EgressNames: Sendable {
 
     private var names: [String: Name] = [:]
 
+    package init() {}
+
     /// Every name that was asked for.
-    var hosts: [String] { names.keys.sorted() }
+    package var hosts: [String] { names.keys.sorted() }
 
     /// Returns whether a look-up must begin; else one is under way.
-    mutating func ask(_ host: String, _ question: Question) -> Bool {
+    package mutating func ask(_ host: String, _ question: Question) -> Bool {
         names[host, default: Name()].waiting.append(question)
         return begin(host)
     }
 
     /// The same without a question.
-    mutating func begin(_ host: String) -> Bool {
+    package mutating func begin(_ host: String) -> Bool {
         defer { names[host, default: Name()].isBeingLookedUp = true }
         return names[host]?.isBeingLookedUp != true
     }
 
     /// A look-up has ended. Returns whom to tell, and the name's addresses: where the resolver failed, those
     /// of its last answer.
-    mutating func ended(_ host: String, _ result: NameLookup) -> (waiting: [Question], addresses: [IPAddress])
-    {
+    package mutating func ended(_ host: String, _ result: NameLookup) -> (
+        waiting: [Question], addresses: [IPAddress]
+    ) {
         var name = names[host] ?? Name()
         let waiting = name.waiting
         name.waiting = []
@@ -66,13 +75,13 @@ struct EgressNames: Sendable {
     }
 
     /// Returns those of `addresses` that weren't refused last time.
-    mutating func refused(_ host: String, _ addresses: [IPAddress]) -> [IPAddress] {
+    package mutating func refused(_ host: String, _ addresses: [IPAddress]) -> [IPAddress] {
         let before = names[host]?.refused ?? []
         names[host]?.refused = addresses
         return addresses.filter { !before.contains($0) }
     }
 
-    mutating func forget(_ host: String) {
+    package mutating func forget(_ host: String) {
         // Its questions are answered when the look-up ends.
         if names[host]?.isBeingLookedUp == false { names[host] = nil }
     }

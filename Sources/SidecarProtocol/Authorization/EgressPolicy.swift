@@ -5,29 +5,31 @@
 // ranges) are dropped: whoever controls `updates.example` must not reach 127.0.0.1 or 10.0.0.1 through
 // it. Who wants such an address lists it literally.
 
+import Identity
 import Primitives
+import Workloads
 
 package struct EgressPolicy: Sendable {
     typealias Line = WorkloadConfiguration.Egress
 
     /// A permission to open flows until its time; a flow once open may live on.
-    struct Grant: Hashable, Sendable {
+    package struct Grant: Hashable, Sendable {
         /// The line of `egress` by which it holds.
         var line: Line
         /// Nil: as long as the configuration says so.
-        var until: MonotonicTime?
+        package var until: MonotonicTime?
     }
 
     /// Of names and single addresses.
     private var ports: [String: [ClosedRange<UInt16>]] = [:]
     private var lines: Set<Line> = []
-    private(set) var grants: [EgressRange: Grant] = [:]
+    package private(set) var grants: [EgressRange: Grant] = [:]
     /// Flows that are open, by where they lead; they may outlive their grants.
     private var flows: [Endpoint: Int] = [:]
     /// Whether `public` is among the lines: then every name outside may be asked for.
-    let isPublic: Bool
+    package let isPublic: Bool
 
-    init(_ configuration: WorkloadConfiguration) {
+    package init(_ configuration: WorkloadConfiguration) {
         isPublic = configuration.egress.contains { $0.place == .addresses(.outside) }
         for line in configuration.egress {
             lines.insert(line)
@@ -42,19 +44,19 @@ package struct EgressPolicy: Sendable {
         }
     }
 
-    func isListed(_ host: String) -> Bool { ports[host] != nil }
+    package func isListed(_ host: String) -> Bool { ports[host] != nil }
 
     /// Whether the addresses of a name may be asked for.
-    func mayResolve(_ host: String) -> Bool { isPublic || isListed(host) }
+    package func mayResolve(_ host: String) -> Bool { isPublic || isListed(host) }
 
     /// The names that are listed; an address has none.
-    var names: [String] { ports.keys.filter { !NetworkLiteral.isAddress($0) }.sorted() }
+    package var names: [String] { ports.keys.filter { !NetworkLiteral.isAddress($0) }.sorted() }
 
-    func ports(of host: String) -> [ClosedRange<UInt16>] { ports[host] ?? [] }
+    package func ports(of host: String) -> [ClosedRange<UInt16>] { ports[host] ?? [] }
 
     /// Whether the records of a name (SRV, MX, TXT, …) may be asked for: it is listed, or belongs to a listed
     /// one as `_mongodb._tcp.example.com` belongs to `example.com`, and the other way round.
-    func hasRecords(_ name: String) -> Bool {
+    package func hasRecords(_ name: String) -> Bool {
         let owner = EgressPolicy.owner(of: name)
         return mayResolve(name) || ports.keys.contains { EgressPolicy.owner(of: $0) == owner }
     }
@@ -81,7 +83,7 @@ package struct EgressPolicy: Sendable {
 
     /// Takes a resolver's answer over; returns the addresses that may be passed on, and what is allowed
     /// by them. Those of a name that isn't listed are open by `public`, or by a line of their own.
-    mutating func resolved(
+    package mutating func resolved(
         _ host: String, _ addresses: [IPAddress], until: MonotonicTime
     ) -> (addresses: [IPAddress], grants: [EgressRange]) {
         let usable = addresses.filter { mayLead(host, to: $0) }.prefix(Limits.egressAddressesMaximum)
@@ -99,7 +101,7 @@ package struct EgressPolicy: Sendable {
     }
 
     /// Whether `address` is outside, or allowed by a line of its own, or a network's, on one of the name's ports.
-    func mayLead(_ host: String, to address: IPAddress) -> Bool {
+    package func mayLead(_ host: String, to address: IPAddress) -> Bool {
         guard mayResolve(host) else { return false }
         guard address.pointsInward else { return true }
         let wanted = ports[host] ?? [.allPorts]
@@ -119,7 +121,7 @@ package struct EgressPolicy: Sendable {
     }
 
     /// The rule that allows `endpoint`, for records.
-    func rule(for endpoint: Endpoint) -> String? {
+    package func rule(for endpoint: Endpoint) -> String? {
         grant(for: endpoint).map { "egress \($0.line.spelling)" }
     }
 
@@ -132,28 +134,28 @@ package struct EgressPolicy: Sendable {
     }
 
     /// All that may be open: by a grant, or since before one ended.
-    var ranges: [EgressRange] {
+    package var ranges: [EgressRange] {
         let late = flows.keys.filter { flow in !grants.keys.contains { $0.contains(flow, at: .link) } }
         return (grants.keys + late.map(EgressRange.init)).sorted()
     }
 
-    mutating func flowOpened(to endpoint: Endpoint) {
+    package mutating func flowOpened(to endpoint: Endpoint) {
         // More than the stack can have are those of one that crashed, which never told their ends.
         guard flows[endpoint] != nil || flows.count < Limits.stackFlowsMaximum else { return }
         flows[endpoint, default: 0] += 1
     }
 
-    mutating func flowEnded(to endpoint: Endpoint) {
+    package mutating func flowEnded(to endpoint: Endpoint) {
         guard let count = flows[endpoint] else { return }
         flows[endpoint] = count > 1 ? count - 1 : nil
     }
 
-    mutating func dropExpired(at now: MonotonicTime) {
+    package mutating func dropExpired(at now: MonotonicTime) {
         grants = grants.filter { $0.value.until.map { now < $0 } ?? true }
     }
 
     /// Keeps the grants that are still listed, for a configuration that replaces `self`'s.
-    mutating func inherit(from predecessor: EgressPolicy) {
+    package mutating func inherit(from predecessor: EgressPolicy) {
         flows = predecessor.flows
         for (range, grant) in predecessor.grants where lines.contains(grant.line) && grants[range] == nil {
             grants[range] = grant
@@ -178,18 +180,6 @@ extension IPAddress {
     private var pointsInwardV6: Bool {
         // Only 2000::/3 is global unicast; v4-mapped addresses lie outside it.
         bytes[0] & 0xE0 != 0x20
-    }
-
-    /// A dotted IPv4 address; nil for anything else.
-    package init?(parsing text: String) {
-        let parts = text.split(separator: ".", omittingEmptySubsequences: false)
-        guard parts.count == 4 else { return nil }
-        var bytes: [UInt8] = []
-        for part in parts {
-            guard let byte = UInt8(part), "\(byte)" == part else { return nil }
-            bytes.append(byte)
-        }
-        self.init(bytes)
     }
 }
 

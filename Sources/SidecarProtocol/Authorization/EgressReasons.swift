@@ -1,13 +1,15 @@
 // Lines of `egress` that can't have an effect, and why. They are told and not refused at a launch, which
 // the other lines may well serve.
 
+import Identity
 import Primitives
+import Workloads
 
 extension WorkloadConfiguration.Egress {
     /// Why nothing can ever be reached by this line; nil where something may be.
     package var futility: ConfigurationError? {
         guard let host else { return nil }
-        guard !EgressPolicy.isOfHostItself(host) else {
+        guard !NetworkLiteral.isOfHostItself(host) else {
             return ConfigurationError(
                 "egress names \(spelling), and in a workload \(host) is the workload itself",
                 fix: "run the server on this host as a workload and name that in calls, or let it listen on "
@@ -31,16 +33,6 @@ extension WorkloadConfiguration.Egress {
 }
 
 extension EgressPolicy {
-    /// A name or an address that every host has for itself.
-    static func isOfHostItself(_ host: String) -> Bool {
-        let names = ["localhost", "localhost.localdomain", "ip6-localhost", "ip6-loopback"]
-        if names.contains(host) || host.hasSuffix(".localhost") { return true }
-        if let number = IPAddress(parsing: host)?.v4 { return number >> 24 == 127 || number == 0 }
-        // ::1 and ::, however they are written.
-        return NetworkLiteral.isIPv6(host) && host.allSatisfy { "01:".contains($0) }
-            && host.count { $0 == "1" } <= 1 && (host.last == "1" || !host.contains("1"))
-    }
-
     /// What to do where a name leads inward, as the resolver of this host has it. Empty where the
     /// configuration lists the address, too.
     package static func inwardLines(
@@ -53,7 +45,7 @@ extension EgressPolicy {
     }
 
     /// What to do where a name leads inward.
-    static func advice(
+    package static func advice(
         _ host: String, leadsTo address: IPAddress, _ ports: ClosedRange<UInt16>
     ) -> ConfigurationError {
         let what = "egress names \(host), which leads to the inward address \(address)"
@@ -68,7 +60,7 @@ extension EgressPolicy {
     }
 
     /// Why a flow to `endpoint` was refused.
-    func denial(of endpoint: Endpoint) -> String {
+    package func denial(of endpoint: Endpoint) -> String {
         let line = grant(for: endpoint)?.line
         switch line?.place {
         // Its own line allows it, and there was no room.

@@ -104,15 +104,15 @@ package final class FlowPermit {
     }
 
     /// The flow was decided anew under the epoch in force, and is allowed.
-    func confirm() { epoch = gate.epoch }
+    package func confirm() { epoch = gate.epoch }
 
     /// No byte moves on this flow again.
-    func revoke() { epoch = .revoked }
+    package func revoke() { epoch = .revoked }
 }
 
 extension Authorizer {
     /// The one place where permits come from: nil unless the decision allows.
-    func permit(for decision: Decision) -> FlowPermit? {
+    package func permit(for decision: Decision) -> FlowPermit? {
         decision.isAllowed ? FlowPermit(gate: gate) : nil
     }
 }

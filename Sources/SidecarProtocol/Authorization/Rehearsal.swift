@@ -1,7 +1,9 @@
 // What the two sidecars of a flow would decide, asked without a flow. `mesh explain` is told by both what
 // they decide by, and lets the same code decide.
 
+import Identity
 import Primitives
+import Workloads
 
 package enum Rehearsal {
     /// No domain's id: where no policy is at hand, its head is only compared with itself.

@@ -1,13 +1,15 @@
 // What a subscriber's announcement tells publishers of its channels: enough to leave alone who has none in common
 // with them, and nothing that a name could be read from.
 
+import Identity
 import Primitives
+import Workloads
 
 extension Announcement {
     /// Of the extensions: 4 bytes for the first part of each pattern; none where that is open, or they are many.
     private static let channelsKey = "channels"
 
-    mutating func mark(subscribes rules: [ChannelRule], key: DiscoveryKey) {
+    package mutating func mark(subscribes rules: [ChannelRule], key: DiscoveryKey) {
         let parts = Set(rules.map(\.firstPart))
         guard !parts.contains(nil), parts.count <= Limits.announcedChannelsMaximum else { return }
         extensions[Announcement.channelsKey] = parts.compactMap { $0 }.map { Announcement.mark($0, key) }
@@ -15,7 +17,7 @@ extension Announcement {
     }
 
     /// Whether a channel may be both in `rules` and among what its workload subscribes to.
-    func mayHear(_ rules: [ChannelRule], key: DiscoveryKey) -> Bool {
+    package func mayHear(_ rules: [ChannelRule], key: DiscoveryKey) -> Bool {
         guard let mark = extensions[Announcement.channelsKey], !mark.isEmpty else { return true }
         let parts = Set(
             stride(from: 0, to: mark.count, by: 4).map { Array(mark[$0..<min($0 + 4, mark.count)]) })

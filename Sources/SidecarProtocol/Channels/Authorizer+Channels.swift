@@ -2,19 +2,21 @@
 // domain's policy it is a flow from the publisher to port 6379 of the subscriber, its `state.mesh`, and a rule may name
 // single channels of it: these are decided by their names, message by message.
 
+import Identity
 import Primitives
+import Workloads
 
 extension Authorizer {
     /// The publisher's decision.
     ///
     /// - Parameter channel: nil: whether there may be any.
-    func mayPublish(_ channel: [UInt8]? = nil, to peer: Peer, at now: Now) -> Decision {
+    package func mayPublish(_ channel: [UInt8]? = nil, to peer: Peer, at now: Now) -> Decision {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
         return mayPass(channel, isPublisher: true, peer, from: standing.subject, to: peer.subject, at: now)
     }
 
     /// The subscriber's decision.
-    func mayHear(_ channel: [UInt8]? = nil, from peer: Peer, at now: Now) -> Decision {
+    package func mayHear(_ channel: [UInt8]? = nil, from peer: Peer, at now: Now) -> Decision {
         guard let standing else { return .deny("no certificate of one's own yet", .expiry) }
         return mayPass(channel, isPublisher: false, peer, from: peer.subject, to: standing.subject, at: now)
     }
@@ -27,7 +29,7 @@ extension Authorizer {
         guard named.isAllowed else { return named }
         if let refusal = refusal(of: peer, at: now) { return refusal }
         let question = PolicyQuestion(
-            from: from, to: to, port: SidecarCore.statePort, channel: channel.map { .named($0) } ?? .any)
+            from: from, to: to, port: MeshRange.statePort, channel: channel.map { .named($0) } ?? .any)
         return decide(question, onTopOf: named, at: now)
     }
 

@@ -11,7 +11,9 @@
 //
 //   A frame of another kind is passed over.
 
+import Identity
 import Primitives
+import Workloads
 
 package enum ChannelFrame: Hashable, Sendable {
     case interest([[UInt8]])

@@ -10,7 +10,9 @@
 //   Among equally near ones two are drawn, and the flow goes to that with the lower cost: latency times load. The best
 //   of all would be everybody's choice at once, until its load is known.
 
+import Identity
 import Primitives
+import Workloads
 
 package enum Nearness: Int, Comparable, Sendable, CaseIterable {
     case host, zone, elsewhere

@@ -6,6 +6,7 @@
 //   doubles or is over. Successes are answers of its program: bytes that came back. Who accepts connections and says
 //   nothing hasn't worked yet.
 
+import Identity
 import Primitives
 
 package struct InstanceExperience: Sendable {
@@ -55,7 +56,7 @@ package struct InstanceExperience: Sendable {
         (now - measuredAt).seconds / InstanceExperience.memory.seconds
     }
 
-    mutating func answered(after span: MonotonicTime.Span, at now: MonotonicTime) {
+    package mutating func answered(after span: MonotonicTime.Span, at now: MonotonicTime) {
         let sample = Double(span.nanoseconds)
         let age = age(at: now)
         latency = latency.map { $0 + (sample - $0) * max(0.3, age / (1 + age)) } ?? sample
@@ -64,21 +65,21 @@ package struct InstanceExperience: Sendable {
 
     // MARK: Flows
 
-    mutating func begin(_ flow: FlowHandle, at now: MonotonicTime) {
+    package mutating func begin(_ flow: FlowHandle, at now: MonotonicTime) {
         open += 1
         taken &+= 1
         if wantsTrial(at: now) { pause?.trial = flow }
     }
 
-    mutating func end(_ flow: FlowHandle) {
+    package mutating func end(_ flow: FlowHandle) {
         open -= 1
         if pause?.trial == flow { pause?.trial = nil }
     }
 
-    mutating func succeeded() { (failures, pause) = (0, nil) }
+    package mutating func succeeded() { (failures, pause) = (0, nil) }
 
     /// - Returns: whether it is left out from now on.
-    mutating func failed(_ flow: FlowHandle, _ reason: String, at now: MonotonicTime) -> Bool {
+    package mutating func failed(_ flow: FlowHandle, _ reason: String, at now: MonotonicTime) -> Bool {
         failures += 1
         failed &+= 1
         // What began before the pause says nothing new.
@@ -92,7 +93,7 @@ package struct InstanceExperience: Sendable {
     }
 
     /// After so long without a look, half of what set an instance apart from the best is forgotten.
-    static let memory = MonotonicTime.Span.seconds(10)
+    package static let memory = MonotonicTime.Span.seconds(10)
 }
 
 extension Limits {

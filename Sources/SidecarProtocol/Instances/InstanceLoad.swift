@@ -24,7 +24,7 @@ package struct InstanceLoad: Hashable, Sendable {
     }
 
     /// Whether a caller that was told `other` should hear of it: a quarter more or less, and not for a few flows.
-    func differs(from other: InstanceLoad?) -> Bool {
+    package func differs(from other: InstanceLoad?) -> Bool {
         guard let other else { return true }
         let difference = flows > other.flows ? flows - other.flows : other.flows - flows
         return difference > max(8, other.flows / 4)

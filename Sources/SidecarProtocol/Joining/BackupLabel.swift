@@ -1,6 +1,7 @@
 // The first piece of a host's backup: which host it is, and all that it takes to look whether that host still runs.
 // The pieces after it are a tar archive of the state folder.
 
+import Identity
 import Primitives
 
 package struct BackupLabel: Hashable, Sendable {

@@ -3,6 +3,7 @@
 // Arrays of a kind and its fields, as the issuer's other messages besides certificate requests are. Only the node's
 // own user and root are answered.
 
+import Identity
 import Primitives
 
 package enum HostOrder: Hashable, Sendable {

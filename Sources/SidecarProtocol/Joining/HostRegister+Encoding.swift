@@ -2,6 +2,7 @@
 // where the last two are left out if they are false. Its invitations are another file:
 // `[1, [[hash of the proof, [pattern…], end, places, [[name, key, joined, may operate, may manage]…], manages, bundle]…]]`.
 
+import Identity
 import Primitives
 
 extension HostRegister {

@@ -10,6 +10,7 @@
 //   which codes are open, and which were used. An invitation is known by a proof that only its code gives: the
 //   node, which talks to strangers, can't make the issuer sign for a host that nobody invited.
 
+import Identity
 import Primitives
 
 package struct HostRegister: Sendable {

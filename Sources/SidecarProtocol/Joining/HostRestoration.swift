@@ -1,7 +1,9 @@
 // A host was made again from its backup, at this time. The restored host says so in the domain's store, and its original, should
 // that ever start again, stands down. The host's issuer signs it, so that no other host can say it.
 
+import Identity
 import Primitives
+import Workloads
 
 package struct HostRestoration: Hashable, Sendable {
     package let time: WallTime

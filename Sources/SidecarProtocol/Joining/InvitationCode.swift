@@ -10,7 +10,9 @@
 // The secret opens the way in, once. The hash is for the joining host: even somebody else who has read the code
 // can't hand it a domain of their own.
 
+import Identity
 import Primitives
+import Workloads
 
 package struct InvitationCode: Hashable, Sendable {
     package enum Place: Hashable, Sendable {

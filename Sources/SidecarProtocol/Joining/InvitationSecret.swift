@@ -1,3 +1,4 @@
+import Identity
 import Primitives
 
 /// 128 random bits, and what is made of them. The bits themselves never go over a wire.

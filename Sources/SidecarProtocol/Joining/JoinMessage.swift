@@ -1,5 +1,6 @@
 // What a joining host asks, and what it is answered, inside their session.
 
+import Identity
 import Primitives
 
 package struct JoinRequest: Hashable, Sendable {

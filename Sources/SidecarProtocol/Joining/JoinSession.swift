@@ -12,6 +12,7 @@
 //
 // The session does no I/O. Its owner hands it bytes as they come, and takes `takeOutput` to the wire.
 
+import Identity
 import Primitives
 
 package struct JoinSession {

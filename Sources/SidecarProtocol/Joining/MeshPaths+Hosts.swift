@@ -1,3 +1,5 @@
+import Workloads
+
 extension MeshPaths {
     /// The root of a host that joined, by which it is a manager or may become one.
     package var managerKeyFile: String { trustFolder + "/manager.key" }

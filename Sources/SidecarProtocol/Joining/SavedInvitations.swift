@@ -1,6 +1,7 @@
 // What a node keeps of invitations on its disk, so that a code is good for its time whatever becomes of the process:
 // `[1, [[secret, end]…]]`.
 
+import Identity
 import Primitives
 
 /// When an invitation is over: by the clock that never steps and, after another boot, by the wall's.

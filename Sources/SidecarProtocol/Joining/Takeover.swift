@@ -1,5 +1,6 @@
 // When a host accepts that another one takes a domain over whose managers are lost.
 
+import Identity
 import Primitives
 
 package struct Takeover: Sendable {

@@ -1,3 +1,4 @@
+import Identity
 import Primitives
 
 /// Why a handshake or a record is refused. Whichever it is, the state is as it was before the call.

@@ -11,6 +11,7 @@
 //   is refused leaves the state as it was; whether to wait for a better one or to close is the
 //   caller's choice (over TCP: close).
 
+import Identity
 import Primitives
 
 package struct HandshakeState {

@@ -1,3 +1,5 @@
+import Identity
+
 /// The chaining key and handshake hash that every message of a handshake is mixed into (§5.2).
 struct SymmetricState {
     private let hash: any NoiseHash.Type

@@ -4,6 +4,7 @@
 // it since the policy was adopted. A lock, or a deny rule, holds while either says so; an allow rule only
 // while both do. So setting a clock back, or forward, gives nobody anything.
 
+import Identity
 import Primitives
 
 /// When a decision is made.

@@ -3,6 +3,7 @@
 // A domain whose policy names freshness keys lets no flow live longer than a lease after the last beacon
 // that was signed with one of them. A beacon says when it was made, and nothing else.
 
+import Identity
 import Primitives
 
 package struct FreshnessBeacon: Hashable, Sendable {

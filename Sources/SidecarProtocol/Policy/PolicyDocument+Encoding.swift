@@ -1,5 +1,6 @@
 // A policy as canonical CBOR.
 
+import Identity
 import Primitives
 
 extension PolicyDocument {

@@ -17,6 +17,7 @@
 //   Rules lie in the document as byte strings, each a canonical item of its own, so that a reader of a
 //   hundred thousand holds one of them at a time as a tree.
 
+import Identity
 import Primitives
 
 package struct PolicyDocument: Hashable, Sendable {
@@ -142,7 +143,6 @@ extension Limits {
     package static let policyRevocationsMaximum = 65_536
     package static let policyLocksMaximum = 4_096
     package static let policyFreshnessKeysMaximum = 8
-    package static let policySettlesMaximum = 8
     /// The name of a rule.
     package static let policyNameBytesMaximum = 63
     /// Why something is revoked or locked.

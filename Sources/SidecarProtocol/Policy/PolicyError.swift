@@ -1,3 +1,4 @@
+import Identity
 import Primitives
 
 /// Why a policy, or a beacon, isn't taken. Nothing has changed then.

@@ -14,6 +14,7 @@
 //   The same type serves a sidecar (whose peers are its sessions and its node) and a node (whose peers are
 //   its clients and other nodes).
 
+import Identity
 import Primitives
 
 package struct PolicyExchange<Peer: Hashable & Sendable>: Sendable {

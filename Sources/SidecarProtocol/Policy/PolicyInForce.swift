@@ -1,5 +1,6 @@
 // The policy that a sidecar decides by, with what time has to say about it.
 
+import Identity
 import Primitives
 
 /// One policy, or several that stand beside each other, of which the strictest verdict holds.
@@ -8,7 +9,7 @@ package struct PolicyInForce: Sendable {
     /// When the policy was adopted: from it runs the clock that nobody can set.
     private let adoptedAt: Now
     /// Until when the newest beacon counts; nil before the first.
-    var freshUntil: MonotonicTime?
+    package var freshUntil: MonotonicTime?
 
     package init(_ policy: CompiledPolicy, at now: Now) {
         policies = [policy]
@@ -16,10 +17,10 @@ package struct PolicyInForce: Sendable {
     }
 
     /// Another policy that stands beside the first.
-    mutating func add(rival: CompiledPolicy) { policies.append(rival) }
+    package mutating func add(rival: CompiledPolicy) { policies.append(rival) }
 
     /// - Parameter held: the first one is the same as before.
-    mutating func replace(with held: [CompiledPolicy]) { policies = held }
+    package mutating func replace(with held: [CompiledPolicy]) { policies = held }
 
     /// Whether channels of one flow may differ.
     package var namesChannels: Bool { policies.contains { !$0.document.channelRules.isEmpty } }
@@ -84,7 +85,7 @@ package struct PolicyInForce: Sendable {
     }
 
     /// When a verdict next changes by itself; nil: never. By both clocks.
-    func nextChange(after now: Now) -> MonotonicTime? {
+    package func nextChange(after now: Now) -> MonotonicTime? {
         let time = time(at: now)
         var next: [MonotonicTime] = []
         for policy in policies {

@@ -11,6 +11,9 @@
 //   conditions, the one that the fewest other rules share; a flow is looked up under each condition that
 //   it could meet. Rules that have none, or differ by their windows alone, are looked at one by one.
 
+import Identity
+import Workloads
+
 struct PolicyIndex: Sendable {
     /// A pair of patterns. A part is 0 for `*`, else the number of its text.
     private struct Pair: Hashable {

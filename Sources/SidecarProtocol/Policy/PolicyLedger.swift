@@ -11,6 +11,7 @@
 //   A release that doesn't know the ledger signs the next policy with the ledger as it was; the epoch in it tells. Such
 //   a policy takes the place of those before it, as it always did.
 
+import Identity
 import Primitives
 
 package struct PolicyLedger: Hashable, Sendable {

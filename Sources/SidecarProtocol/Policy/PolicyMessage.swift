@@ -4,6 +4,7 @@
 // Each states its head; who has the older one asks for the newer, part by part, since a policy may be
 // larger than a record. A request is answered by several parts, so that a long policy takes few turns.
 
+import Identity
 import Primitives
 
 package enum PolicyMessage: Hashable, Sendable {

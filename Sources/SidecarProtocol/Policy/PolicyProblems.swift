@@ -2,6 +2,7 @@
 //
 // A reader takes such a policy nevertheless, since none of it does harm; whoever signs one is told.
 
+import Identity
 import Primitives
 
 package struct PolicyProblem: Hashable, Sendable, CustomStringConvertible {

@@ -1,6 +1,8 @@
 // A rule as canonical CBOR: a map with unsigned keys, of which none may be unknown.
 
+import Identity
 import Primitives
+import Workloads
 
 extension PolicyRule {
     private enum Key {

@@ -1,6 +1,8 @@
 // One rule of a policy, and when it matches.
 
+import Identity
 import Primitives
+import Workloads
 
 package struct PolicyRule: Hashable, Sendable {
     package enum Action: UInt64, Hashable, Sendable {

@@ -14,6 +14,7 @@
 //   that one. An ended policy of a higher epoch stays, since certificates name its head, and says nothing any more. Policies
 //   of other keys that it had replaced come back, so that a removed manager takes nobody else's revocations with it.
 
+import Identity
 import Primitives
 
 package struct PolicyStore: Sendable {

@@ -5,7 +5,7 @@ import Primitives
 /// 100,000 rules measured 1.3 s to read and 0.5 s to index, in which an event loop would move nothing.
 package struct ReadPolicy: Sendable {
     package let signed: SignedPolicy
-    let compiled: CompiledPolicy
+    package let compiled: CompiledPolicy
 
     package init(canonical bytes: [UInt8]) throws(PolicyError) {
         signed = try SignedPolicy(canonical: bytes)

@@ -5,6 +5,7 @@
 // The certificate is of the kind `policy`: a root has signed it, it names no subject, and all it allows is
 // to sign policies of its domain.
 
+import Identity
 import Primitives
 
 /// To have one means only that it is well formed: `TrustBundle.verify` says whether to believe it.

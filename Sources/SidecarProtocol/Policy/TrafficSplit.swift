@@ -2,7 +2,9 @@
 //
 // It permits and denies nothing. Readers who don't know the field pass over it, and go on as without one.
 
+import Identity
 import Primitives
+import Workloads
 
 package struct TrafficSplit: Hashable, Sendable {
     package struct Share: Hashable, Sendable {

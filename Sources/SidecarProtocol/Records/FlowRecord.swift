@@ -1,4 +1,6 @@
+import Identity
 import Primitives
+import Workloads
 
 /// One line of a records file.
 package struct FlowRecord: Hashable, Sendable {

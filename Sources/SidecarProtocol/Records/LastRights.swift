@@ -1,5 +1,7 @@
 // The lines that a workload's last instance decided by. They are kept as long as its records, for `mesh explain`.
 
+import Workloads
+
 extension WorkloadConfiguration {
     /// Without commands, variables and files, which may hold secrets.
     package var rights: WorkloadConfiguration {

@@ -11,6 +11,7 @@
 //
 //   A signature covers the chain of the line before it, and with that every line before it.
 
+import Identity
 import Primitives
 
 /// What one signature line states. Its instance, incarnation and time are the line's own members.

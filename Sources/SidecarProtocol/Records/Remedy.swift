@@ -1,6 +1,8 @@
 // What would have allowed a refusal: the line of which workload's configuration.
 
+import Identity
 import Primitives
+import Workloads
 
 package struct Remedy: Hashable, Sendable, CustomStringConvertible {
     package let description: String

@@ -1,3 +1,4 @@
+import Identity
 import Primitives
 
 /// The newest first flights that were answered.

@@ -1,6 +1,8 @@
 // What two sidecars say to each other inside a session, beside the bytes of flows.
 
+import Identity
 import Primitives
+import Workloads
 
 /// The caller asks for a flow to `port` of the callee's workload.
 package struct FlowOpen: Hashable, Sendable {

@@ -1,3 +1,4 @@
+import Identity
 import Primitives
 
 /// What a sidecar proves itself with towards peers that dial it: its newest credential, and each

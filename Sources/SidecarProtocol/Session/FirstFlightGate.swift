@@ -1,3 +1,5 @@
+import Identity
+
 /// Whether a connection is worth a session: a look at its first flight, cheap enough to be had before anything
 /// is made for it.
 ///

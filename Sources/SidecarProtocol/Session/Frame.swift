@@ -6,6 +6,7 @@
 // reader that doesn't know them; an unknown one below is an error, and so is a body that is too short. A
 // body that is longer than known is read as far as known: a newer version added to it.
 
+import Identity
 import Primitives
 
 package enum FrameType: UInt8, Hashable, Sendable {

@@ -19,6 +19,7 @@
 //   A greeted connection has the handshake's time, `Limits.handshakeSpan`; when their slots are full, the
 //   oldest of them goes.
 
+import Identity
 import Primitives
 
 /// Where a connection comes from: an IPv4 address, or an IPv6 network of 64 bits, of which anyone may

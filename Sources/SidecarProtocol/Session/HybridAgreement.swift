@@ -6,6 +6,7 @@
 // Where both were sent, both sides do MixKey with the secret before Split. The proofs are sealed, so nobody between the two
 // can take either field out.
 
+import Identity
 import Primitives
 
 package struct HybridAgreement {

@@ -20,6 +20,7 @@
 //   calls `passTime` at `nextDeadline`. It ends by an error, always: after `Limits.rekeySpan`, or when
 //   the peer's certificate ends, it ends too, and the dialling side dials anew under new keys.
 
+import Identity
 import Primitives
 
 package struct NodeSession {

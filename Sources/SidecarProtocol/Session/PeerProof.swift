@@ -1,5 +1,6 @@
 // What each side shows of itself in a handshake: message 2 (the responder's) and message 3.
 
+import Identity
 import Primitives
 
 /// Canonical CBOR: 0 and 1 the range of versions, 2 the leaf, 3 its chain (one issuer), 64 further ciphers of

@@ -18,6 +18,7 @@
 // responder's static key (XK), from the domain's discovery key (XX, none) or from an invitation's code (NNpsk0), so a
 // stranger who scans ports, or floods them with first messages, costs one hash and gets no answer.
 
+import Identity
 import Primitives
 
 package struct Preamble: Hashable, Sendable {
@@ -127,4 +128,9 @@ package struct FirstFlight: Hashable, Sendable {
     package static func tagKey(discoveryKey: [UInt8]) -> [UInt8] {
         BLAKE2b.hash(Array("mesh/1 preamble of a domain".utf8), key: discoveryKey)
     }
+}
+
+extension Limits {
+    /// Versions of the wire that this build speaks.
+    package static let wireVersions = Preamble.versions
 }

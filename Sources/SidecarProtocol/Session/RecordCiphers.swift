@@ -1,3 +1,5 @@
+import Identity
+
 /// The ciphers that a side can use for records beside ChaChaPoly, which everybody can, as its proof in a handshake
 /// states them. Bits without a name here are another version's.
 package struct RecordCiphers: OptionSet, Hashable, Sendable {

@@ -18,6 +18,8 @@
 // If both begin at once, the one whose current static key is the lower goes on, and the other forgets
 // its own; having still something to show, it begins again afterwards.
 
+import Identity
+
 enum RekeyState {
     case idle
     case sentFirst(HandshakeState, Credential)

@@ -1,5 +1,6 @@
 // Deadlines of a session, and the round trip.
 
+import Identity
 import Primitives
 
 struct SessionClocks {

@@ -1,4 +1,6 @@
+import Identity
 import Primitives
+import Workloads
 
 extension Session {
     /// What comes before a record's ciphertext.

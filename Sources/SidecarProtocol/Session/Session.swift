@@ -23,7 +23,9 @@
 //   Limits: see `Limits`, Sessions. It refuses to split datagrams, to send data before the last
 //   handshake message, and to go on under keys older than `Limits.rekeySpan` plus one handshake.
 
+import Identity
 import Primitives
+import Workloads
 
 /// A class, since a copy would use the same nonces again, and every query of so large a value costs a copy.
 package final class Session {

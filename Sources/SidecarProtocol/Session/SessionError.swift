@@ -1,3 +1,4 @@
+import Identity
 import Primitives
 
 /// Why a session ends before its time. Whatever a peer sends can lead here, and to nothing worse.

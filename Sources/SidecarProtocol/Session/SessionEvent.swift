@@ -1,3 +1,5 @@
+import Identity
+
 /// What the frames of a record mean to the shell. Payload stays where the record was opened to; an event
 /// says where it lies.
 package enum SessionEvent: Sendable {

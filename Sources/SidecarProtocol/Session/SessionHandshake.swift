@@ -13,6 +13,7 @@
 // The handshake itself is ChaChaPoly's. Records are AESGCM's where both proofs have it: nobody between the two can
 // change a proof, and the records' keys depend on both. The proofs carry ML-KEM, too (`HybridAgreement`).
 
+import Identity
 import Primitives
 
 /// What both sides have when it is over.

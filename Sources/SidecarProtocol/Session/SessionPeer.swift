@@ -1,3 +1,4 @@
+import Identity
 import Primitives
 
 /// The other end of an established session.
@@ -30,5 +31,5 @@ package struct SessionPeer: Sendable {
     package var staticKey: X25519PublicKey { certificate.contents.staticKey! }
     package var chain: CertificateChain { CertificateChain(leaf: certificate, issuer: issuer) }
     /// With the clock skew that a peer is allowed.
-    var notAfter: WallTime { validUntil + Limits.peerClockSkew }
+    package var notAfter: WallTime { validUntil + Limits.peerClockSkew }
 }

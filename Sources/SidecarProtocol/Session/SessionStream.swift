@@ -1,3 +1,4 @@
+import Identity
 import Primitives
 
 /// One stream of a session, as one end sees it: permit, credit in both directions, and what has ended.

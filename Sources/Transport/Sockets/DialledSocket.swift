@@ -1,6 +1,6 @@
 import Glibc
+import Identity
 import NIOCore
-import SidecarProtocol
 import SystemIO
 
 /// A connection that is being made, on the event loop's own epoll.

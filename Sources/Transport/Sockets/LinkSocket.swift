@@ -3,9 +3,9 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import NIOCore
 import Primitives
-import SidecarProtocol
 import SystemIO
 
 /// Who has the session.

@@ -1,10 +1,12 @@
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
 import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 /// Gets a certificate and an announcement as a sidecar does, and then only shakes hands.
 final class Dialler {

@@ -1,7 +1,9 @@
 import Glibc
+import Identity
 import Placement
 import Primitives
 import SidecarProtocol
+import Workloads
 
 /// The work that sealing adds to one `mesh apply`, for Tests/Benchmarks/sealed.
 enum SealingCost {

@@ -5,8 +5,10 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 /// Kinds of rules that a policy may have many of.
 enum Shape: String, CaseIterable {

@@ -1,9 +1,11 @@
 import Glibc
+import Identity
 import NIOCore
 import Primitives
 import SidecarProtocol
 import SystemIO
 import Transport
+import Workloads
 
 final class Client {
     static let shared = NIOLoopBoundBox.makeBoxSendingValue(Client(), eventLoop: eventLoop)

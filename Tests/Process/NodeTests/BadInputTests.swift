@@ -1,8 +1,10 @@
 import Foundation
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite("A node's bad days")
 struct BadInputTests {

@@ -1,7 +1,9 @@
 import Foundation
 import Glibc
+import Identity
 import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite("A node's life")
 struct NodeLifeTests {

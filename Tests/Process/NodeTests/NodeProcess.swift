@@ -2,8 +2,8 @@
 
 import Foundation
 import Glibc
-import SidecarProtocol
 import Testing
+import Workloads
 
 /// One node's folders, and its processes. Each test has its own; nothing of the user's is touched.
 final class NodeProcess {

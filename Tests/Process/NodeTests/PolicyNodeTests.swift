@@ -1,8 +1,10 @@
 import Foundation
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite("A node and its issuer hold the signed policy")
 struct PolicyNodeTests {

@@ -1,10 +1,13 @@
 import Glibc
+import Identity
 import Logging
 import NIOCore
 import NIOPosix
+import NodeLogic
 import Primitives
 import SidecarProtocol
 import Testing
+import Workloads
 
 @testable import Node
 

@@ -3,6 +3,7 @@ import Glibc
 import Primitives
 import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite("Topics between processes")
 struct TopicTests {

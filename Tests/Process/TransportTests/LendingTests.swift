@@ -5,6 +5,7 @@ import Testing
 
 @testable import SidecarProtocol
 @testable import Transport
+@testable import Workloads
 
 /// Connections of workloads that go from sidecar to sidecar.
 @Suite("Sockets that are lent")

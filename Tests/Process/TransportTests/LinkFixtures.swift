@@ -4,9 +4,11 @@ import NIOPosix
 import SystemIO
 import Testing
 
+@testable import Identity
 @testable import Primitives
 @testable import SidecarProtocol
 @testable import Transport
+@testable import Workloads
 
 /// A trust domain with credentials for `client` and `web`.
 struct LinkDomain {

@@ -1,3 +1,4 @@
+import Identity
 import NIOCore
 import NIOPosix
 import SidecarProtocol

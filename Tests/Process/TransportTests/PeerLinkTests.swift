@@ -3,9 +3,11 @@ import NIOCore
 import NIOPosix
 import Testing
 
+@testable import Identity
 @testable import Primitives
 @testable import SidecarProtocol
 @testable import Transport
+@testable import Workloads
 
 @Suite("Links over 127.0.0.1", .timeLimit(.minutes(2)))
 struct PeerLinkTests {

@@ -1,9 +1,11 @@
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
 import Sidecar
-import SidecarProtocol
+import SidecarLogic
 import Transport
+import Workloads
 
 /// A client on an event loop of its own, on a world's TAP, and what its delegate heard.
 final class ClientBench {

@@ -1,6 +1,6 @@
 import Glibc
 import Sidecar
-import SidecarProtocol
+import SidecarLogic
 import Testing
 
 /// What the sidecar believes of a stack that an attacker has taken over.

@@ -1,6 +1,6 @@
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
 
 @testable import Sidecar

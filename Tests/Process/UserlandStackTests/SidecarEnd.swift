@@ -1,7 +1,9 @@
 import CLinuxShims
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
+import SidecarLogic
+import Workloads
 
 /// The sidecar's end of a channel, without a sidecar: what the stack reports, with descriptors, in order.
 final class SidecarEnd {

@@ -1,12 +1,14 @@
 import CLinuxShims
 import Dispatch
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
 import Primitives
 import Sidecar
-import SidecarProtocol
+import SidecarLogic
 import Testing
+import Workloads
 
 /// The sidecar's side against the real process, on a real TAP.
 @Suite(

@@ -1,9 +1,9 @@
 import Glibc
 import Sidecar
-import SidecarProtocol
 import Synchronization
 import SystemIO
 import Transport
+import Workloads
 
 /// Starts the stack's process for a client, as the launcher does for a sidecar.
 final class StackSpawner: StackStarter, Sendable {

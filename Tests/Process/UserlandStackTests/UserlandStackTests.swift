@@ -1,7 +1,9 @@
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
+import SidecarLogic
 import Testing
+import Workloads
 
 /// The process on a real TAP, in a host of its own, and a sidecar that the test plays.
 @Suite("The userland stack's process", .serialized, .enabled(if: World.isPermitted, "needs user namespaces"))

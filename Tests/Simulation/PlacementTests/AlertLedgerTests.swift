@@ -1,8 +1,9 @@
+import Identity
 import Placement
 import Primitives
 import SeededInput
-import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite("The ledger of alerts")
 struct AlertLedgerTests {

@@ -1,10 +1,11 @@
 // Placement's part in keeping data: a home runs its service whatever its duty is, and a crash loop doesn't wander without end.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 @Suite("Homes of data") struct DataHomeTests {
     private let name = try! WorkloadName(namespace: "shop", name: "db")

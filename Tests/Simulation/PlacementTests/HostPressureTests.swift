@@ -1,10 +1,11 @@
 // A host whose disk fills up or whose memory is short hands work over, slowly.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 @Suite("Pressure") struct HostPressureTests {
     private struct Host {

@@ -1,10 +1,11 @@
 // Many hosts, of which one after the other is reset, and takes a while to find the others again.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 @Suite("Hosts that are reset")
 struct HostResetTests {

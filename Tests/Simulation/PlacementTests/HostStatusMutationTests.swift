@@ -1,7 +1,6 @@
 import Placement
 import Primitives
 import SeededInput
-import SidecarProtocol
 import Testing
 
 @Suite struct HostStatusMutationTests {

@@ -1,10 +1,11 @@
 // A host's host status comes from other hosts, of other versions too.
 
+import Identity
 import Placement
 import Primitives
 import SeededInput
-import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite("Host sheets")
 struct HostStatusTests {

@@ -1,10 +1,11 @@
 // Instances that stay ready while others are changed or moved.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 @Suite("Instances that stay ready")
 struct InstanceBudgetTests {

@@ -1,10 +1,11 @@
 // How many instances there are by their work: what Kubernetes' rule says, and what several hosts make of it.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 @Suite("Instances by their work")
 struct InstanceScalerTests {

@@ -1,7 +1,8 @@
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite("A host's journal")
 struct JournalTests {

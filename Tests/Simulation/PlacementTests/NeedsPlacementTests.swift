@@ -1,10 +1,11 @@
 // What a workload needs of others holds for its first start, and not for taking a lost instance's place.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 @Suite("Needs among hosts")
 struct NeedsPlacementTests {

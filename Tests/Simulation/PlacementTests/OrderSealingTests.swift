@@ -1,8 +1,10 @@
+import Identity
 import Placement
 import Primitives
 import SeededInput
 import SidecarProtocol
 import Testing
+import Workloads
 
 /// Hosts around one store, of which each hears all.
 private struct SealedDomain {

@@ -1,10 +1,11 @@
 // What users of other schedulers have reported, each as a test of the product's placer.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 @Suite("Placement: failures that others had")
 struct PlacementReportTests {

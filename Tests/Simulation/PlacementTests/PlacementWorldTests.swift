@@ -1,10 +1,11 @@
 // Hosts that place work among themselves: what users of other schedulers have reported, and random histories.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 @Suite("Placement among hosts")
 struct PlacementWorldTests {

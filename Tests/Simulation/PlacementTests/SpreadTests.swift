@@ -1,10 +1,11 @@
 // Work is spread again once a host has joined or come back, and a version waits for its image.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 @Suite("Spreading work") struct SpreadTests {
     private func world(_ hosts: Int, seed: UInt64) -> PlacementWorld {

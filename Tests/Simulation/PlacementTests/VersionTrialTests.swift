@@ -1,10 +1,11 @@
 // Changes to a version that doesn't stay up: the first instance that fails stops them, and the others serve on.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 @Suite("Versions that have to show that they work")
 struct VersionTrialTests {

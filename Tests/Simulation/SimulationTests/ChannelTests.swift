@@ -1,7 +1,9 @@
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 /// Sidecars of different workloads share channels where both ends say so, for as long as they do.
 @Suite struct ChannelTests {

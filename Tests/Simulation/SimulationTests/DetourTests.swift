@@ -1,7 +1,10 @@
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 /// Sidecars that don't reach each other, and hosts that reach both.
 @Suite struct DetourTests {

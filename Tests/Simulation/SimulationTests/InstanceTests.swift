@@ -1,7 +1,10 @@
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 /// A caller of a name that has several instances, of which not all take its calls.
 @Suite struct InstanceTests {

@@ -1,7 +1,10 @@
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 /// Two sidecars' cores that meet, exchange and cut, on virtual time.
 @Suite struct MeetExchangeCutTests {

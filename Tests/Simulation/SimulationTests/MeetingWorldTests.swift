@@ -1,6 +1,5 @@
 import Foundation
 import Primitives
-import SidecarProtocol
 import Simulator
 import Testing
 

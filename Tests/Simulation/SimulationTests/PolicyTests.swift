@@ -1,4 +1,6 @@
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Simulator
 import Testing

@@ -1,7 +1,8 @@
+import Identity
 import Primitives
-import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 /// Connections that find no listener: the callee is asked before they are refused.
 @Suite struct QuestionTests {

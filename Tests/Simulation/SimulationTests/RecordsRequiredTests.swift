@@ -1,7 +1,10 @@
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 /// What `records: required` refuses while records can't be kept.
 @Suite struct RecordsRequiredTests {

@@ -1,8 +1,11 @@
+import Identity
 import Primitives
 import ReplicatedState
+import SidecarLogic
 import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 /// Instances of one workload find each other and may exchange its state, for as long as they may.
 @Suite struct ReplicaTests {

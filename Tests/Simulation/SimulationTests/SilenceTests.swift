@@ -1,7 +1,10 @@
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 /// Running callers whose session's path is dead, while new ones can be had.
 @Suite struct SilenceTests {

@@ -1,7 +1,10 @@
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Simulator
 import Testing
+import Workloads
 
 /// Two workloads that call each other, and begin at the same moment.
 @Suite struct SimultaneousDialTests {

@@ -1,5 +1,8 @@
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
+import Workloads
 
 /// One sidecar of the world: the core, and what its shell would hold. A class, since every look at a part of so large a value
 /// would otherwise copy all of it, which was most of the simulator's time.

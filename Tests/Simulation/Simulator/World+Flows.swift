@@ -1,7 +1,10 @@
 // Flows of simulated sidecars, and what must hold of each byte.
 
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
+import Workloads
 
 extension World {
     /// The workload of `index` connects to the address that a name was answered with.

@@ -14,8 +14,11 @@
 //   The checker runs at every byte: a byte that a permit admits must be allowed by the configurations of
 //   that moment, as the world itself reads them. It shares no code with the `Authorizer`.
 
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
+import Workloads
 
 package final class World {
     package private(set) var now: Now

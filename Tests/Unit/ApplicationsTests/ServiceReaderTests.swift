@@ -1,6 +1,6 @@
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
 @testable import Applications
 

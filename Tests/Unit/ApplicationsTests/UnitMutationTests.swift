@@ -1,6 +1,5 @@
 import Primitives
 import SeededInput
-import SidecarProtocol
 import Testing
 
 @testable import Applications

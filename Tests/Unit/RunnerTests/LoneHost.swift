@@ -1,8 +1,9 @@
 // A placer and a keeper as the runner joins them on a host alone, with processes and time of the test's own.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 @testable import Runner
 

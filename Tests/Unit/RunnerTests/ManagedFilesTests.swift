@@ -1,8 +1,8 @@
 import Foundation
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Testing
+import Workloads
 
 @testable import Runner
 

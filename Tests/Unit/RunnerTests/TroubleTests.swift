@@ -1,7 +1,7 @@
 import Placement
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
 @testable import Runner
 

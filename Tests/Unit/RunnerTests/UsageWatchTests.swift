@@ -1,6 +1,5 @@
 import Placement
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Testing
 

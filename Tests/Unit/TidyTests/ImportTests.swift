@@ -8,11 +8,16 @@ struct ImportTests {
         "NIOCore", "NIOPosix", "NIOHTTP1", "NIOConcurrencyHelpers", "Logging",
     ]
     static let system: Set<String> = ["Glibc", "Synchronization", "CLinuxShims", "Primitives", "SystemIO"]
-    static let protocols = system.union(["SidecarProtocol"])
+    static let messages: Set<String> = ["Primitives", "Identity", "Workloads", "SidecarProtocol"]
+    static let protocols = system.union(messages)
+    static let support = protocols.union(["Applications", "HostSupport"])
+    static let client = support.union(["ConfigFiles", "HostClient", "Placement"])
+    static let services = client.union(["Images", "Sites", "Volumes"])
     /// The folders of the pure core.
     static let core = [
         "Sources/Primitives/", "Sources/Overlay/", "Sources/SidecarProtocol/", "Sources/ReplicatedState/",
-        "Sources/Applications/", "Sources/Placement/", "Sources/Rendezvous/",
+        "Sources/Applications/", "Sources/Placement/", "Sources/Rendezvous/", "Sources/Identity/",
+        "Sources/Workloads/", "Sources/SidecarLogic/", "Sources/NodeLogic/",
     ]
 
     /// What each folder may import; a longer prefix stands before the shorter one that contains it.
@@ -20,27 +25,41 @@ struct ImportTests {
         ("Sources/Primitives/", []),
         ("Sources/Overlay/", ["Primitives"]),
         ("Sources/Rendezvous/", ["Primitives"]),
-        ("Sources/SidecarProtocol/Crypto/", ["Primitives", "CSodium", "CCrypto"]),
-        ("Sources/SidecarProtocol/", ["Overlay", "Primitives"]),
+        ("Sources/Identity/Crypto/", ["Primitives", "CSodium", "CCrypto"]),
+        ("Sources/Identity/", ["Primitives"]),
+        ("Sources/Workloads/", ["Primitives", "Identity"]),
+        ("Sources/SidecarProtocol/", messages.union(["Overlay"])),
+        ("Sources/SidecarLogic/", messages),
+        ("Sources/NodeLogic/", messages.union(["Overlay"])),
         ("Sources/ReplicatedState/", ["Primitives"]),
         ("Sources/SystemIO/", ["Glibc", "CLinuxShims", "Primitives", "SidecarProtocol"]),
         ("Sources/Transport/", nio.union(protocols)),
         ("Sources/StateFiles/", system.union(["ReplicatedState"])),
         (
             "Sources/Sidecar/",
-            nio.union(protocols).union(["ReplicatedState", "StateFiles", "Transport", "CSlirp", "CLua"])
+            nio.union(protocols).union([
+                "ReplicatedState", "SidecarLogic", "StateFiles", "Transport", "CSlirp", "CLua",
+            ])
         ),
-        ("Sources/Node/", nio.union(protocols).union(["Rendezvous", "Transport"])),
+        ("Sources/Node/", nio.union(protocols).union(["NodeLogic", "Rendezvous", "Transport"])),
         ("Sources/Launcher/", protocols.union(["CNetlink"])),
-        ("Sources/Applications/", ["Primitives", "SidecarProtocol"]),
-        ("Sources/Placement/", ["Primitives", "SidecarProtocol"]),
+        ("Sources/Applications/", messages),
+        ("Sources/Placement/", messages),
         ("Sources/Runner/", protocols.union(["Placement"])),
+        ("Sources/HostSupport/", support),
+        ("Sources/ConfigFiles/", support.union(["Yams"])),
+        ("Sources/HostClient/", client),
+        ("Sources/Images/", client),
+        ("Sources/Sites/", client),
+        ("Sources/Inspection/", client),
+        ("Sources/Volumes/", client.union(["Images"])),
+        ("Sources/Agent/", services.union(["Inspection"])),
+        ("Sources/Deployments/", services.union(["Yams"])),
         (
             "Sources/MeshCommand/",
-            protocols.union([
-                "Applications", "Placement", "ReplicatedState", "StateFiles", "ArgumentParser", "Yams",
-                "Foundation",
-                "FoundationEssentials",
+            services.union([
+                "Agent", "Deployments", "Inspection", "ReplicatedState", "SidecarLogic", "StateFiles",
+                "ArgumentParser",
             ])
         ),
         ("Sources/mesh-launch/", ["Launcher"]),
@@ -50,7 +69,7 @@ struct ImportTests {
         ("Sources/mesh/", ["MeshCommand"]),
         (
             "Tests/Simulation/Simulator/",
-            ["Overlay", "Placement", "Primitives", "ReplicatedState", "SidecarProtocol"]
+            messages.union(["NodeLogic", "Overlay", "Placement", "ReplicatedState", "SidecarLogic"])
         ),
     ]
 

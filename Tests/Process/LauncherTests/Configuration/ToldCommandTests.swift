@@ -1,5 +1,4 @@
 import Primitives
-import SidecarProtocol
 import Testing
 
 @testable import Launcher

@@ -2,8 +2,8 @@
 // starts. Nothing outside it is written.
 
 import Foundation
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
 
 /// On whose behalf a test launches.

@@ -1,7 +1,8 @@
 import Foundation
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
 extension LaunchTests {
     @Suite("The sidecar")

@@ -1,4 +1,3 @@
-import SidecarProtocol
 import Testing
 
 @testable import Launcher

@@ -1,5 +1,6 @@
-import SidecarProtocol
+import Identity
 import Testing
+import Workloads
 
 @testable import Launcher
 

@@ -1,9 +1,10 @@
 import Foundation
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Testing
+import Workloads
 
 @testable import Launcher
 

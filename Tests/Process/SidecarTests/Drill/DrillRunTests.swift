@@ -1,6 +1,6 @@
 import NIOCore
 import NIOPosix
-import SidecarProtocol
+import SidecarLogic
 import Testing
 import Transport
 

@@ -1,4 +1,4 @@
-import SidecarProtocol
+import Identity
 import SystemIO
 import Testing
 import Transport

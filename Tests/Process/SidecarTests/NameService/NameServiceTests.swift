@@ -1,8 +1,9 @@
+import Identity
 import NIOCore
 import NIOEmbedded
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
 @testable import Sidecar
 

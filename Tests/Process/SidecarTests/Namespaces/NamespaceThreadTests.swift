@@ -1,10 +1,10 @@
 import CLinuxShims
 import Glibc
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Testing
 import Transport
+import Workloads
 
 @testable import Sidecar
 

@@ -1,10 +1,11 @@
 import Foundation
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import SystemIO
 import Testing
 import Transport
+import Workloads
 
 @testable import Sidecar
 

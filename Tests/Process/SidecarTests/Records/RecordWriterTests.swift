@@ -1,5 +1,6 @@
 import Foundation
 import Glibc
+import Identity
 import Primitives
 import SidecarProtocol
 import Simulator
@@ -7,6 +8,7 @@ import Synchronization
 import SystemIO
 import Testing
 import Transport
+import Workloads
 
 @testable import Sidecar
 

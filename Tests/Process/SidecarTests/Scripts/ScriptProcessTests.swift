@@ -2,10 +2,10 @@ import Foundation
 import Glibc
 import Primitives
 import ReplicatedState
-import SidecarProtocol
 import SystemIO
 import Testing
 import Transport
+import Workloads
 
 @testable import Sidecar
 

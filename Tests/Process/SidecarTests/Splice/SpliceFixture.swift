@@ -1,6 +1,7 @@
 // A FlowSocket on a real TCP connection, with a link that only remembers.
 
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
 import Primitives

@@ -6,8 +6,10 @@ import SystemIO
 import Testing
 import Transport
 
+@testable import Identity
 @testable import Sidecar
 @testable import SidecarProtocol
+@testable import Workloads
 
 @Suite("A connection that the caller's sidecar lends")
 struct SplicedFlowTests {

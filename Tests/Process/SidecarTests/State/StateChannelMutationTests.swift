@@ -3,6 +3,7 @@ import Primitives
 import ReplicatedState
 import SidecarProtocol
 import Testing
+import Workloads
 
 @testable import Sidecar
 

@@ -1,11 +1,14 @@
 import Foundation
 import Glibc
+import Identity
 import NIOCore
 import NIOPosix
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Synchronization
 import Testing
+import Workloads
 
 @testable import Sidecar
 

@@ -2,7 +2,6 @@ import Foundation
 import Placement
 import Primitives
 import SeededInput
-import SidecarProtocol
 import Testing
 
 @Suite("The lease of a service with takeover")

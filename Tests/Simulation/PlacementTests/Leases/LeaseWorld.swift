@@ -3,7 +3,7 @@
 import Placement
 import Primitives
 import SeededInput
-import SidecarProtocol
+import Workloads
 
 struct LeaseWorld {
     struct Order {

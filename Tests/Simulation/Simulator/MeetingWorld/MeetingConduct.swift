@@ -1,5 +1,7 @@
 // What hostile hosts of a MeetingWorld do with what they should pass on.
 
+import Identity
+import NodeLogic
 import Primitives
 import SidecarProtocol
 

@@ -1,7 +1,7 @@
 // Certificates for the hosts of a MeetingWorld, each with an issuer of its own, and for their workloads.
 
+import Identity
 import Primitives
-import SidecarProtocol
 
 struct MeetingDomain {
     let bundle: TrustBundle

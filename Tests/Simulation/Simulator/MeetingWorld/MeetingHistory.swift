@@ -1,8 +1,8 @@
 // One history of hosts that meet, by a seed: addresses change, ways are cut, nodes crash and begin anew, while workloads
 // come, go and look for each other; then all of that ends.
 
+import Identity
 import Primitives
-import SidecarProtocol
 
 package struct MeetingHistory {
     package var world: MeetingWorld

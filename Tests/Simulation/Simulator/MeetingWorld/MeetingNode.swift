@@ -1,8 +1,11 @@
 // A host of a MeetingWorld: its node's two state machines, and the workloads that use it.
 
+import Identity
+import NodeLogic
 import Overlay
 import Primitives
 import SidecarProtocol
+import Workloads
 
 package struct MeetingNode {
     struct Workload {

@@ -1,5 +1,6 @@
 // What the hosts of a MeetingWorld believe, and what of it is wrong.
 
+import NodeLogic
 import Primitives
 import SidecarProtocol
 

@@ -6,6 +6,8 @@
 //   greetings, and looks at addresses every few seconds. A connection keeps its order. Across a cut, or by an address
 //   that its host no longer has, nothing arrives; after 45 s without a word both ends give it up.
 
+import Identity
+import NodeLogic
 import Primitives
 import SidecarProtocol
 

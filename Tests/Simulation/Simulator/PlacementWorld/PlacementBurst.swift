@@ -1,8 +1,9 @@
 // Many workloads within a second, each applied at another host.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct PlacementBurst {
     package private(set) var world: PlacementWorld

@@ -1,9 +1,10 @@
 // One history of a domain of one to five hosts, by a seed: hosts join, crash, stand still, are cut off and fail to start things, while specs
 // change; then all of that ends.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct PlacementHistory {
     package private(set) var world: PlacementWorld

@@ -6,9 +6,10 @@
 //   host stands still, the last word waits and comes when it can, as with replicas that merge. Runners start and end
 //   programs, and lose orders at times: the placer repeats them.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct PlacementWorld {
     private enum Event {

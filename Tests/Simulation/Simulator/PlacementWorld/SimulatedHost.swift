@@ -1,8 +1,9 @@
 // A host of a PlacementWorld: its placer, its runner, and what it knows of the shared state.
 
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
+import Workloads
 
 package struct SimulatedHost {
     /// A program that the host's runner has.

@@ -1,5 +1,5 @@
-import SidecarProtocol
 import Testing
+import Workloads
 
 @testable import Applications
 

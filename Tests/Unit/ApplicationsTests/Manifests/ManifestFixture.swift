@@ -1,5 +1,4 @@
 import Applications
-import SidecarProtocol
 import Yams
 
 /// Manifests as text, and what a host answers that has everything.

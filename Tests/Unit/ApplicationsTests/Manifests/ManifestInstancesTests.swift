@@ -1,6 +1,7 @@
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
 @testable import Applications
 

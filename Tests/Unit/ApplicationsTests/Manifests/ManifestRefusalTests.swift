@@ -1,6 +1,6 @@
 import SeededInput
-import SidecarProtocol
 import Testing
+import Workloads
 
 @testable import Applications
 

@@ -1,7 +1,9 @@
 import Applications
+import Identity
 import Primitives
 import SeededInput
 import SidecarProtocol
+import Workloads
 
 /// Pods and NetworkPolicies made up from a seed, with what a cluster would permit among them.
 ///

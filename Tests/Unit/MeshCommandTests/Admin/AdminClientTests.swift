@@ -1,7 +1,7 @@
 import Glibc
 import Testing
 
-@testable import MeshCommand
+@testable import HostClient
 
 @Suite struct AdminClientTests {
     @Test("an answer is read with a length, in chunks of any size, and to the end of the connection")

@@ -3,9 +3,11 @@
 import ArgumentParser
 import Foundation
 import Glibc
-import SidecarProtocol
 import Synchronization
+import Workloads
 
+@testable import HostClient
+@testable import HostSupport
 @testable import MeshCommand
 
 final class FakeMesh: Sendable {

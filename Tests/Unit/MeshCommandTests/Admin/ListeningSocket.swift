@@ -1,6 +1,6 @@
 import Glibc
 
-@testable import MeshCommand
+@testable import HostSupport
 
 /// A unix socket that is listened on, and at first by nobody answered: the kernel accepts.
 func listeningSocket(_ path: String) throws -> Int32 {

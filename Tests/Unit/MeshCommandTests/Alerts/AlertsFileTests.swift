@@ -1,9 +1,11 @@
 import Placement
 import Primitives
-import SidecarProtocol
 import Testing
 
-@testable import MeshCommand
+@testable import Agent
+@testable import Deployments
+@testable import HostClient
+@testable import HostSupport
 
 @Suite("Files of alerts, and their messages")
 struct AlertsFileTests {

@@ -1,6 +1,7 @@
 import Foundation
 import Testing
 
+@testable import HostSupport
 @testable import MeshCommand
 
 @Suite struct BundleTests {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import MeshCommand
+@testable import HostSupport
 
 @Suite struct RedactionTests {
     @Test(

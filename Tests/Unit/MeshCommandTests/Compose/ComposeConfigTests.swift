@@ -1,9 +1,8 @@
 import Applications
 import Foundation
-import SidecarProtocol
 import Testing
 
-@testable import MeshCommand
+@testable import ConfigFiles
 
 /// A file, and what Debian's `docker-compose config` makes of it, have to be planned alike: so variables, merging,
 /// anchors and short forms are read as compose reads them.

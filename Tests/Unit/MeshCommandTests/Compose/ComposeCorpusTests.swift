@@ -1,9 +1,9 @@
 import Applications
 import Foundation
-import SidecarProtocol
 import Testing
 
-@testable import MeshCommand
+@testable import Deployments
+@testable import HostSupport
 
 /// Real files, read where they lie.
 @Suite("Real compose files")
@@ -31,7 +31,7 @@ struct ComposeCorpusTests {
                 let bytes = read?(source.path) ?? (try? FileContent.read(source.path, atMost: 1 << 20)) ?? []
                 return try ComposeDocument.read(bytes, source)
             }, read: { path in (try? String(contentsOfFile: path, encoding: .utf8)) })
-        let folder = ComposeFolder.folder(of: path)
+        let folder = FilePath.folder(of: path)
         let project = try ComposeProject([path], folder: folder, surroundings)
         return ComposePlan(project, surroundings, host: ComposeFiles.host)
     }

@@ -1,8 +1,8 @@
 import Applications
 import Foundation
-import SidecarProtocol
+import Workloads
 
-@testable import MeshCommand
+@testable import Deployments
 
 /// A project of texts, planned without any file of the host's.
 enum ComposeFiles {

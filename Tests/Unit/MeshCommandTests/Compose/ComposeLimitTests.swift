@@ -1,9 +1,11 @@
 import Applications
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import ConfigFiles
+@testable import HostSupport
 
 /// Each limit at its value, and one past it.
 @Suite struct ComposeLimitTests {

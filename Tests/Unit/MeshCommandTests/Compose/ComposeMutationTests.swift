@@ -1,10 +1,11 @@
 import Applications
+import Identity
 import Primitives
 import SeededInput
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import ConfigFiles
 
 @Suite struct ComposeMutationTests {
     private static let seeds = [

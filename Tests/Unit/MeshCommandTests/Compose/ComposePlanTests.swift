@@ -1,9 +1,8 @@
 import Applications
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
-
-@testable import MeshCommand
+import Workloads
 
 @Suite("A plan of compose files")
 struct ComposePlanTests {

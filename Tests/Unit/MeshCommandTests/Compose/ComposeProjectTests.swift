@@ -1,9 +1,8 @@
 import Applications
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
-
-@testable import MeshCommand
+import Workloads
 
 /// Several files as one: overrides, `include`, `extends`, anchors and variables.
 @Suite struct ComposeProjectTests {

@@ -1,9 +1,10 @@
 import Applications
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import HostSupport
 
 @Suite("Builds, shared networks and names of instances")
 struct ComposeSharingTests {

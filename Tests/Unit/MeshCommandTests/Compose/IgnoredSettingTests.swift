@@ -1,8 +1,11 @@
 import Applications
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import ConfigFiles
+@testable import Deployments
+@testable import HostClient
+@testable import HostSupport
 
 @Suite("Settings without effect")
 struct IgnoredSettingTests {

@@ -5,7 +5,8 @@ import Foundation
 import Glibc
 import Testing
 
-@testable import MeshCommand
+@testable import Agent
+@testable import HostSupport
 
 @Suite(.timeLimit(.minutes(2)))
 struct RelayLoopTests {

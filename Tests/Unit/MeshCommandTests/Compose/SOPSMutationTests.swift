@@ -1,7 +1,7 @@
 import SeededInput
 import Testing
 
-@testable import MeshCommand
+@testable import Deployments
 
 @Suite struct SOPSMutationTests {
     private static let mac = "ENC[AES256_GCM,data:AA==,type:str]"

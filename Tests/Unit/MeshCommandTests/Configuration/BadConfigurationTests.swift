@@ -1,8 +1,10 @@
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import ConfigFiles
+@testable import HostSupport
 
 /// A file that must be refused, the line that must be named, and a part of what must be said.
 struct BadFile: CustomTestStringConvertible, Sendable {

@@ -1,8 +1,10 @@
 import ArgumentParser
 import Foundation
-import SidecarProtocol
 import Testing
+import Workloads
 
+@testable import ConfigFiles
+@testable import HostSupport
 @testable import MeshCommand
 
 @Suite struct ConfigCheckTests {

@@ -1,7 +1,7 @@
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import ConfigFiles
 
 @Suite struct ConfigurationMutationTests {
     /// Bytes that mean something to YAML, and some that mean nothing to anybody.

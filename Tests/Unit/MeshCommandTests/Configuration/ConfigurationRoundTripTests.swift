@@ -1,8 +1,10 @@
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import ConfigFiles
+@testable import HostSupport
 
 @Suite struct ConfigurationRoundTripTests {
     static let full = """

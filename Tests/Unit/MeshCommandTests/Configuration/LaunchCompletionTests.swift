@@ -1,7 +1,7 @@
 import ArgumentParser
 import Foundation
-import SidecarProtocol
 import Testing
+import Workloads
 
 @testable import MeshCommand
 

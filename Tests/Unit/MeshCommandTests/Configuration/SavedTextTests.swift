@@ -1,6 +1,10 @@
+import Identity
 import SidecarProtocol
 import Testing
+import Workloads
 
+@testable import ConfigFiles
+@testable import HostSupport
 @testable import MeshCommand
 
 struct SavedEncoding: CustomTestStringConvertible, Sendable {

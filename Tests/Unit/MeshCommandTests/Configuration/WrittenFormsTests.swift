@@ -1,7 +1,11 @@
+import Identity
 import Primitives
 import SidecarProtocol
 import Testing
+import Workloads
 
+@testable import ConfigFiles
+@testable import HostSupport
 @testable import MeshCommand
 
 /// The same value, in the forms that people know from other tools.

@@ -1,9 +1,9 @@
 import Applications
 import SeededInput
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import ConfigFiles
 
 @Suite struct DeviceFileTests {
     private static let file = """

@@ -1,9 +1,11 @@
 import Applications
+import Identity
 import SeededInput
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import Agent
+@testable import HostSupport
 
 @Suite struct DockerAnswerTests {
     private static func container(

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import MeshCommand
+@testable import HostSupport
 
 @Suite struct DrillCutTests {
     private func drill(_ reply: FakeSidecar.Reply, _ arguments: String...) throws -> Answer {

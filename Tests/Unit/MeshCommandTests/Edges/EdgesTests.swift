@@ -3,6 +3,8 @@ import Foundation
 import FoundationXML
 import Testing
 
+@testable import HostSupport
+@testable import Inspection
 @testable import MeshCommand
 
 @Suite struct EdgesTests {

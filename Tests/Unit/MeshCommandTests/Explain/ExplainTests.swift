@@ -1,6 +1,6 @@
 import Testing
 
-@testable import MeshCommand
+@testable import HostSupport
 
 @Suite struct ExplainTests {
     private static let ids = ["default/client": "aaaaaaaaaaaaaaaa", "default/web": "bbbbbbbbbbbbbbbb"]

@@ -1,6 +1,8 @@
-import SidecarProtocol
+import Identity
 import Testing
 
+@testable import HostClient
+@testable import HostSupport
 @testable import MeshCommand
 
 @Suite struct ForwardStandingTests {

@@ -1,7 +1,9 @@
 import Glibc
-import SidecarProtocol
+import Identity
 import Testing
 
+@testable import HostClient
+@testable import HostSupport
 @testable import MeshCommand
 
 @Suite struct ForwardedPortTests {

@@ -1,7 +1,7 @@
 import Primitives
-import SidecarProtocol
 import Testing
 
+@testable import HostSupport
 @testable import MeshCommand
 
 @Suite("The node's config file, as commands change it")

@@ -1,9 +1,11 @@
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import HostClient
+@testable import HostSupport
 
 @Suite("Copies of volumes")
 struct VolumeCopiesTests {

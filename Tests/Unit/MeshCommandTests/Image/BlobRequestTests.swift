@@ -1,7 +1,7 @@
 import SeededInput
 import Testing
 
-@testable import MeshCommand
+@testable import Images
 
 @Suite("Requests for pieces of images")
 struct BlobRequestTests {

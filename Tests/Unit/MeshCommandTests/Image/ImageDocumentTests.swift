@@ -1,7 +1,9 @@
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
+@testable import HostSupport
+@testable import Images
 @testable import MeshCommand
 
 @Suite struct ImageDocumentTests {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import MeshCommand
+@testable import Volumes
 
 @Suite("Places where something is mounted")
 struct MountTableTests {

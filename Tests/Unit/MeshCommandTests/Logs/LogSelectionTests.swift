@@ -1,7 +1,10 @@
 import SeededInput
-import SidecarProtocol
 import Testing
+import Workloads
 
+@testable import HostClient
+@testable import HostSupport
+@testable import Inspection
 @testable import MeshCommand
 
 @Suite("Which lines of which logs are meant")

@@ -2,9 +2,12 @@ import ArgumentParser
 import Foundation
 import Glibc
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
+@testable import HostClient
+@testable import HostSupport
+@testable import Inspection
 @testable import MeshCommand
 
 @Suite struct OutputReadingTests {

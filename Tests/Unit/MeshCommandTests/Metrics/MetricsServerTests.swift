@@ -1,6 +1,7 @@
 import Testing
 
-@testable import MeshCommand
+@testable import HostSupport
+@testable import Inspection
 
 @Suite struct MetricsServerTests {
     private func response(to line: String, _ metrics: String?) throws -> HTTPResponse {

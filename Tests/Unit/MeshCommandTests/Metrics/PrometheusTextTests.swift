@@ -1,7 +1,8 @@
 import Foundation
 import Testing
 
-@testable import MeshCommand
+@testable import HostSupport
+@testable import Inspection
 
 @Suite struct PrometheusTextTests {
     static let first = """

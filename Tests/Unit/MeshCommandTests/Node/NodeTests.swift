@@ -2,8 +2,10 @@ import Foundation
 import Glibc
 import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import HostClient
+@testable import HostSupport
 
 /// A node that answers each message as it is told to, or ends.
 private func startNode(_ mesh: FakeMesh, _ answer: @escaping @Sendable (ClientMessage) -> [UInt8]?) throws {

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-@testable import MeshCommand
+@testable import HostSupport
 
 @Suite struct PingTests {
     private static let reached = """

@@ -1,9 +1,9 @@
 // Records as a sidecar writes them, with the chain that it gives them.
 
+import Identity
 import Primitives
-import SidecarProtocol
 
-@testable import MeshCommand
+@testable import Inspection
 
 struct RecordFixture {
     static let id = "00112233445566778899aabbccddeeff"

@@ -1,10 +1,12 @@
 import Foundation
+import Identity
 import Primitives
 import SidecarProtocol
 import Simulator
 import Testing
 
-@testable import MeshCommand
+@testable import HostSupport
+@testable import Inspection
 
 /// A sidecar's series, signed as it signs.
 private struct SignedSeries {

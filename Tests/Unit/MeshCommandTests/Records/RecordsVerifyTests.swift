@@ -1,10 +1,11 @@
 import Foundation
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
 
-@testable import MeshCommand
+@testable import HostSupport
+@testable import Inspection
 
 @Suite struct RecordsVerifyTests {
     static let name = "state/records/default/web/3f9a01c2d4e5f6070011223344556677.jsonl"

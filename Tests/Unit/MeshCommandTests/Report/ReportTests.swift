@@ -1,6 +1,6 @@
 import Testing
 
-@testable import MeshCommand
+@testable import HostSupport
 
 @Suite struct ReportTests {
     @Test("bytes and spans are told as people read them")

@@ -1,10 +1,10 @@
 import Applications
 import Primitives
 import SeededInput
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import Sites
 
 @Suite struct SiteMutationTests {
     static let certificate = """

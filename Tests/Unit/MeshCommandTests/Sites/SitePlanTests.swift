@@ -1,9 +1,12 @@
 import Applications
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import ConfigFiles
+@testable import HostSupport
+@testable import Sites
 
 @Suite struct SitePlanTests {
     private func compiled(_ value: String) throws -> WorkloadConfiguration {

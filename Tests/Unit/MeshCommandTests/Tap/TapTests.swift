@@ -2,6 +2,7 @@ import Foundation
 import Glibc
 import Testing
 
+@testable import HostSupport
 @testable import MeshCommand
 
 @Suite struct TapTests {

@@ -1,7 +1,9 @@
 import Foundation
 import Testing
 
-@testable import MeshCommand
+@testable import HostClient
+@testable import HostSupport
+@testable import Inspection
 
 @Suite struct TopTests {
     private static let metrics = """

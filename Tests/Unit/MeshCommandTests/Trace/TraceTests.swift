@@ -1,6 +1,7 @@
 import Testing
 
-@testable import MeshCommand
+@testable import HostSupport
+@testable import Inspection
 
 @Suite struct TraceTests {
     private static let caller = "state/records/default/client/aaaaaaaaaaaaaaaa0011223344556677.jsonl"

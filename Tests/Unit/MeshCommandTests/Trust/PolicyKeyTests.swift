@@ -1,10 +1,13 @@
 import ArgumentParser
 import Foundation
 import Glibc
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
+@testable import HostClient
+@testable import HostSupport
 @testable import MeshCommand
 
 @Suite struct PolicyKeyTests {

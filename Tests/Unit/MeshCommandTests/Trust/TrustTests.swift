@@ -1,8 +1,10 @@
 import Foundation
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
 
+@testable import HostClient
+@testable import HostSupport
 @testable import MeshCommand
 
 @Suite struct TrustTests {

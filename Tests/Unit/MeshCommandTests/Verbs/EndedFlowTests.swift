@@ -1,6 +1,6 @@
 import Testing
 
-@testable import MeshCommand
+@testable import HostSupport
 
 @Suite struct EndedFlowTests {
     static let name = "state/records/default/web/3f9a01c2d4e5f6070011223344556677.jsonl"

@@ -1,6 +1,8 @@
 import ArgumentParser
 import Testing
 
+@testable import HostSupport
+@testable import Inspection
 @testable import MeshCommand
 
 @Suite struct FlowsTests {

@@ -2,6 +2,8 @@ import ArgumentParser
 import Foundation
 import Testing
 
+@testable import HostClient
+@testable import HostSupport
 @testable import MeshCommand
 
 @Suite struct IdentityTests {

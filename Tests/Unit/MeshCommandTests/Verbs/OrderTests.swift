@@ -1,7 +1,10 @@
 import Foundation
-import SidecarProtocol
+import Identity
 import Testing
+import Workloads
 
+@testable import ConfigFiles
+@testable import HostSupport
 @testable import MeshCommand
 
 @Suite struct ReloadTests {

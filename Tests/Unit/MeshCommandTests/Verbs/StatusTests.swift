@@ -1,6 +1,6 @@
 import Testing
 
-@testable import MeshCommand
+@testable import HostSupport
 
 @Suite struct StatusTests {
     @Test("status shows a line for each instance, and is well where all are ready")

@@ -1,9 +1,13 @@
+import Identity
 import Placement
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import ConfigFiles
+@testable import HostClient
+@testable import HostSupport
+@testable import Volumes
 
 @Suite("Frozen files, and the homes of shared volumes")
 struct FrozenOrderTests {

@@ -1,11 +1,13 @@
 import Foundation
 import Glibc
+import Identity
 import Placement
 import SeededInput
-import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import HostSupport
+@testable import Volumes
 
 /// A volume, its snapshot and a copy of that, in a folder of their own.
 final class CopyScene {

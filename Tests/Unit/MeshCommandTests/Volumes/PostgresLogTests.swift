@@ -5,7 +5,9 @@ import Primitives
 import SystemIO
 import Testing
 
-@testable import MeshCommand
+@testable import HostClient
+@testable import HostSupport
+@testable import Volumes
 
 /// The files of a cluster with segments of 128 pages, and a copy of them.
 private final class Cluster {

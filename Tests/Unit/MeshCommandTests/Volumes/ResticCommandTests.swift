@@ -1,6 +1,6 @@
 import Testing
 
-@testable import MeshCommand
+@testable import Volumes
 
 @Suite("Failures of restic")
 struct ResticCommandTests {

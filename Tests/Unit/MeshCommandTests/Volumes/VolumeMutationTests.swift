@@ -3,7 +3,8 @@ import Placement
 import SeededInput
 import Testing
 
-@testable import MeshCommand
+@testable import HostClient
+@testable import Volumes
 
 @Suite struct VolumeMutationTests {
     private static func index(_ name: String = "file", parent: Int = 0, mode: UInt32 = S_IFREG)

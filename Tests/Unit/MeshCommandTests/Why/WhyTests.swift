@@ -1,7 +1,9 @@
+import Identity
 import SidecarProtocol
 import Testing
+import Workloads
 
-@testable import MeshCommand
+@testable import HostSupport
 
 @Suite struct WhyTests {
     private static let name = "state/records/default/client/3f9a01c2d4e5f6070011223344556677.jsonl"

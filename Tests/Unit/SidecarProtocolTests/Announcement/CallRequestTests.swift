@@ -1,7 +1,11 @@
 import Testing
 
+@testable import Identity
+@testable import NodeLogic
 @testable import Primitives
+@testable import SidecarLogic
 @testable import SidecarProtocol
+@testable import Workloads
 
 /// A caller on one host asks a callee on another one to connect to it.
 @Suite struct CallRequestTests {

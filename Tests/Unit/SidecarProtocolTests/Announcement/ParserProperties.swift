@@ -4,7 +4,10 @@
 import Primitives
 import SeededInput
 
+@testable import Identity
+@testable import NodeLogic
 @testable import SidecarProtocol
+@testable import Workloads
 
 /// The parsers of identity and announcements, as functions that take anything.
 enum ParserProperties {

@@ -1,6 +1,9 @@
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Testing
+import Workloads
 
 /// What a program that asks once, or seldom, may rely on.
 @Suite struct EgressNamesTests {

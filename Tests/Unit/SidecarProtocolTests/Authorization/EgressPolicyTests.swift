@@ -1,6 +1,9 @@
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Testing
+import Workloads
 
 /// Driven through the core's inputs, as the name service and the userland stack do.
 @Suite struct EgressPolicyTests {

@@ -1,7 +1,10 @@
 import Primitives
 import Testing
 
+@testable import Identity
+@testable import SidecarLogic
 @testable import SidecarProtocol
+@testable import Workloads
 
 /// `public`, `lan`, networks and ranges of ports, as the core permits them.
 @Suite struct EgressRangesTests {

@@ -2,7 +2,9 @@ import Primitives
 import SeededInput
 import Testing
 
+@testable import Identity
 @testable import SidecarProtocol
+@testable import Workloads
 
 /// What two sidecars say of channels, and what waits for one that is slow.
 @Suite struct ChannelTests {

@@ -1,7 +1,8 @@
 import Foundation
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
 /// docs/CONFIGURATION.md is the tables of keys, as written by MESH_WRITE_TABLES=1.
 @Suite("The table of configuration keys")

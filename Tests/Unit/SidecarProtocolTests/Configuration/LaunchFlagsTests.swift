@@ -1,6 +1,7 @@
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite("Flags that a reload puts over the file")
 struct LaunchFlagsTests {

@@ -1,5 +1,5 @@
-import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite struct MeshPathsTests {
     private static func runtime(_ folders: Set<String>, _ variables: [String: String] = [:]) -> String {

@@ -1,6 +1,7 @@
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite struct NodeConfigurationTests {
     @Test("a node's configuration is read back as it was written")

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import SidecarProtocol
+@testable import Identity
 
 /// In one suite and one after the other: all secrets of a process share their pages.
 @Suite("Secrets in memory", .serialized)

@@ -1,6 +1,8 @@
+import Identity
 import Primitives
-import SidecarProtocol
+import SidecarLogic
 import Testing
+import Workloads
 
 @Suite("The course of a drill")
 struct CutDrillTests {

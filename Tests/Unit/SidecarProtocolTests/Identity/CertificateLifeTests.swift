@@ -1,7 +1,7 @@
 import Testing
 
+@testable import Identity
 @testable import Primitives
-@testable import SidecarProtocol
 
 @Suite("The life of a certificate")
 struct CertificateLifeTests {

@@ -1,5 +1,5 @@
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
 
 @Suite struct IssuerMessageTests {

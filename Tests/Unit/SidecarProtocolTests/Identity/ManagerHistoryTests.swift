@@ -3,7 +3,9 @@ import Primitives
 import SeededInput
 import Testing
 
+@testable import Identity
 @testable import SidecarProtocol
+@testable import Workloads
 
 /// A manager with all that it decides by: trust bundle, policies, orders, and its replica of the domain's store.
 private struct Manager {

@@ -3,7 +3,9 @@ import Primitives
 import SeededInput
 import Testing
 
+@testable import Identity
 @testable import SidecarProtocol
+@testable import Workloads
 
 /// A host with a root of its own, and the bundle as it knows it.
 struct ManagerFixture {

@@ -1,7 +1,7 @@
 import Testing
 
+@testable import Identity
 @testable import Primitives
-@testable import SidecarProtocol
 
 @Suite struct PolicyKeyRequestTests {
     private let key = SigningKeyPair(seed: [UInt8](repeating: 5, count: 32))

@@ -1,7 +1,7 @@
 import Testing
 
+@testable import Identity
 @testable import Primitives
-@testable import SidecarProtocol
 
 @Suite("What an issuer leaves for the next one")
 struct SavedRightsTests {

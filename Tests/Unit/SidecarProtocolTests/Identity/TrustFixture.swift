@@ -1,5 +1,5 @@
+import Identity
 import Primitives
-import SidecarProtocol
 
 /// A small trust domain with fixed keys: one root, one host's issuer, and leaves on demand.
 struct TrustFixture {

@@ -1,4 +1,4 @@
-import SidecarProtocol
+import Identity
 import Testing
 
 @Suite("Names of Unix users")

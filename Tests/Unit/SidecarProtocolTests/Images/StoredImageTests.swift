@@ -1,7 +1,7 @@
 import Primitives
 import Testing
 
-@testable import SidecarProtocol
+@testable import Workloads
 
 @Suite struct StoredImageTests {
     static var image: StoredImage {

@@ -1,7 +1,9 @@
 import Primitives
 import Testing
 
+@testable import Identity
 @testable import SidecarProtocol
+@testable import Workloads
 
 @Suite struct FlowSpreadTests {
     /// How far the first version's count is from its share, in thousandths of all flows.

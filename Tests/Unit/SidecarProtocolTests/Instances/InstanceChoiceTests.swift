@@ -1,7 +1,9 @@
 import Primitives
 import Testing
 
+@testable import Identity
 @testable import SidecarProtocol
+@testable import Workloads
 
 @Suite struct InstanceChoiceTests {
     /// Instances that answer one flow after the other's beginning, on virtual time.

@@ -2,6 +2,7 @@ import Primitives
 import Testing
 
 @testable import SidecarProtocol
+@testable import Workloads
 
 @Suite struct ZoneTests {
     @Test("a zone is read as people write it, and what can't be one is refused")

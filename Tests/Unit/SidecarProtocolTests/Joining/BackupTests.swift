@@ -1,7 +1,7 @@
 import Primitives
 import Testing
 
-@testable import SidecarProtocol
+@testable import Identity
 
 struct BackupTests {
     private let header = PassphraseSeal.header(salt: [UInt8](repeating: 7, count: 16))

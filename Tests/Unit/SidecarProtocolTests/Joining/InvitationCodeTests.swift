@@ -1,6 +1,7 @@
 import Primitives
 import Testing
 
+@testable import Identity
 @testable import SidecarProtocol
 
 @Suite("An invitation's code")

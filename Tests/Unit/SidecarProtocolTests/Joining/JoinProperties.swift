@@ -3,6 +3,8 @@
 import Primitives
 import SeededInput
 
+@testable import Identity
+@testable import NodeLogic
 @testable import SidecarProtocol
 
 enum JoinProperties {

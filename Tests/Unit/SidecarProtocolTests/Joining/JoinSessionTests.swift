@@ -1,6 +1,7 @@
 import Primitives
 import Testing
 
+@testable import Identity
 @testable import SidecarProtocol
 
 @Suite("Session of a host that joins")

@@ -1,5 +1,6 @@
-import SidecarProtocol
+import Identity
 import Testing
+import Workloads
 
 @Suite struct DNSMessageTests {
     /// A query as dig sends it.

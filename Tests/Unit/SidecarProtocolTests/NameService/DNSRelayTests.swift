@@ -1,5 +1,5 @@
-import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite struct DNSRelayTests {
     /// `_x._tcp.db.example` SRV, as its name server answers: a record, and another section that we leave out.

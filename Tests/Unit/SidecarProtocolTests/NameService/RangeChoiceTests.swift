@@ -1,6 +1,7 @@
 import Testing
 
-@testable import SidecarProtocol
+@testable import Identity
+@testable import Workloads
 
 @Suite("The range of a workload's addresses")
 struct RangeChoiceTests {

@@ -1,7 +1,9 @@
 import Primitives
 import Testing
 
-@testable import SidecarProtocol
+@testable import Identity
+@testable import SidecarLogic
+@testable import Workloads
 
 /// Names as programs of other tools write them. The workload `client` calls `web`.
 @Suite struct ShortNamesTests {

@@ -1,6 +1,7 @@
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite struct VirtualAddressesTests {
     let domain = TrustDomainID([UInt8](repeating: 7, count: 32))!

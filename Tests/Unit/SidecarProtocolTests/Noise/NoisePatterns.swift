@@ -2,6 +2,7 @@
 // speak: they exist to run the public vectors through the code that the product runs.
 
 import CSodium
+import Identity
 import SidecarProtocol
 
 enum NoisePatterns {

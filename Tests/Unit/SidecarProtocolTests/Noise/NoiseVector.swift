@@ -1,6 +1,7 @@
 // A public test vector: its two formats, and the run of it through HandshakeState on both sides.
 
 import Foundation
+import Identity
 import Primitives
 import SidecarProtocol
 import Testing

@@ -1,7 +1,9 @@
+import Identity
 import Primitives
 import SeededInput
 import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite struct CompiledPolicyTests {
     let fixture: PolicyFixture

@@ -1,6 +1,8 @@
+import Identity
 import Primitives
 import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite struct PolicyDocumentTests {
     let fixture: PolicyFixture

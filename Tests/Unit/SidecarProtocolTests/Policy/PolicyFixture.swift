@@ -1,5 +1,7 @@
+import Identity
 import Primitives
 import SidecarProtocol
+import Workloads
 
 /// Policies of the fixture's domain.
 struct PolicyFixture {

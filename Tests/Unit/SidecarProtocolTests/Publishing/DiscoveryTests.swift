@@ -1,7 +1,8 @@
 import SeededInput
 import Testing
 
-@testable import SidecarProtocol
+@testable import Identity
+@testable import Workloads
 
 @Suite("Relayed mDNS and SSDP")
 struct DiscoveryTests {

@@ -1,6 +1,7 @@
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite struct GatewayPlanTests {
     private func makeSpec(_ name: String, _ lines: String...) throws -> WorkloadSpec {

@@ -1,7 +1,7 @@
 import Primitives
 import Testing
 
-@testable import SidecarProtocol
+@testable import Workloads
 
 @Suite("How many instances a config wants") struct InstanceRangeTests {
     private func place(_ texts: String...) throws(ConfigurationError) -> PlaceSettings {

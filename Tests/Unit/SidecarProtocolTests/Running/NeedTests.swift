@@ -1,7 +1,8 @@
 import Primitives
 import Testing
 
-@testable import SidecarProtocol
+@testable import Identity
+@testable import Workloads
 
 @Suite struct NeedTests {
     private func name(_ text: String) -> WorkloadName { try! WorkloadName(namespace: "default", name: text) }

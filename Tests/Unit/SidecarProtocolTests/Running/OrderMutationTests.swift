@@ -1,7 +1,8 @@
+import Identity
 import Primitives
 import SeededInput
-import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite struct OrderMutationTests {
     /// None but what was signed is ever believed.

@@ -1,8 +1,9 @@
 // Orders for other hosts are followed by their signature alone, within the names of their key.
 
+import Identity
 import Primitives
-import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite("Placement orders")
 struct PlacementOrderTests {

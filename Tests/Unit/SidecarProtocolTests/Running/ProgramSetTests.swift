@@ -1,7 +1,7 @@
 import Primitives
 import Testing
 
-@testable import SidecarProtocol
+@testable import Workloads
 
 @Suite struct ProgramSetTests {
     private static let begin = MonotonicTime(nanoseconds: 1_000_000_000_000)

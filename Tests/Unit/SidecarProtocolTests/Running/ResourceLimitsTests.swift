@@ -1,7 +1,8 @@
 import Primitives
 import Testing
 
-@testable import SidecarProtocol
+@testable import Identity
+@testable import Workloads
 
 @Suite("What a workload may take of its host") struct ResourceLimitsTests {
     private func limits(_ texts: String...) throws(ConfigurationError) -> ResourceLimits {

@@ -2,7 +2,7 @@ import Primitives
 import SeededInput
 import Testing
 
-@testable import SidecarProtocol
+@testable import Workloads
 
 @Suite struct ScheduleTests {
     /// Berlin's clocks in 2026: an hour ahead, and two from 29 March, 01:00 UTC, to 25 October, 01:00 UTC.

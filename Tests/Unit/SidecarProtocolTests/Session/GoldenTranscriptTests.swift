@@ -1,6 +1,7 @@
 import Foundation
 import Testing
 
+@testable import Identity
 @testable import Primitives
 @testable import SidecarProtocol
 

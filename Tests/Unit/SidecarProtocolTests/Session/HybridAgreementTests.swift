@@ -2,6 +2,7 @@ import Foundation
 import Primitives
 import Testing
 
+@testable import Identity
 @testable import SidecarProtocol
 
 private let tests = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()

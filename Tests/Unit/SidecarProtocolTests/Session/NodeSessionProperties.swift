@@ -3,6 +3,7 @@
 import Primitives
 import SeededInput
 
+@testable import Identity
 @testable import SidecarProtocol
 
 enum NodeSessionProperties {

@@ -1,6 +1,7 @@
 import Primitives
 import Testing
 
+@testable import Identity
 @testable import SidecarProtocol
 
 /// Which cipher records have, and how long its keys last.

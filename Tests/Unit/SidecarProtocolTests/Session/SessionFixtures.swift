@@ -1,5 +1,7 @@
+@testable import Identity
 @testable import Primitives
 @testable import SidecarProtocol
+@testable import Workloads
 
 /// A trust domain with one root and one issuer that may name everything.
 struct TestDomain {

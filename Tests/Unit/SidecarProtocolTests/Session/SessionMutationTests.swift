@@ -2,7 +2,9 @@ import Primitives
 import SeededInput
 import Testing
 
+@testable import Identity
 @testable import SidecarProtocol
+@testable import Workloads
 
 @Suite("A session and bytes that nobody should send")
 struct SessionMutationTests {

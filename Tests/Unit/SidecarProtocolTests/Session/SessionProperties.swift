@@ -3,7 +3,9 @@
 import Primitives
 import SeededInput
 
+@testable import Identity
 @testable import SidecarProtocol
+@testable import Workloads
 
 enum SessionProperties {
     static let all: [Mutations.Property] = [

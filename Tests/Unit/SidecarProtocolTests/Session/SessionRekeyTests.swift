@@ -1,5 +1,6 @@
 import Testing
 
+@testable import Identity
 @testable import Primitives
 @testable import SidecarProtocol
 

@@ -1,6 +1,7 @@
 import SeededInput
 import Testing
 
+@testable import Identity
 @testable import Primitives
 @testable import SidecarProtocol
 

@@ -1,7 +1,9 @@
 import Testing
 
+@testable import Identity
 @testable import Primitives
 @testable import SidecarProtocol
+@testable import Workloads
 
 @Suite("Streams of a session")
 struct SessionStreamTests {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import SidecarProtocol
+@testable import Identity
 
 @Suite("Addresses")
 struct IPAddressTests {

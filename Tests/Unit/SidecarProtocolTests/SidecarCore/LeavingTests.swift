@@ -1,6 +1,8 @@
 import Testing
 
+@testable import Identity
 @testable import Primitives
+@testable import SidecarLogic
 @testable import SidecarProtocol
 
 /// What a caller does while its callee's only instance is replaced, with the two cores of `PermitState`.

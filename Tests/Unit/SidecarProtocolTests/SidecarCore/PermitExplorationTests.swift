@@ -1,7 +1,5 @@
 import Testing
 
-@testable import SidecarProtocol
-
 /// Every schedule of what can happen to two sidecars, up to a depth: see `PermitState`.
 @Suite("Every schedule of two sidecars") struct PermitExplorationTests {
     struct Found {

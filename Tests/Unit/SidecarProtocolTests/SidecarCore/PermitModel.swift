@@ -14,8 +14,11 @@
 //
 //   `SidecarCore` is a value but for its permits and their gate; `fork` gives the copy its own.
 
+@testable import Identity
 @testable import Primitives
+@testable import SidecarLogic
 @testable import SidecarProtocol
+@testable import Workloads
 
 /// What an exploration may do next.
 enum PermitAction: Hashable, CaseIterable {

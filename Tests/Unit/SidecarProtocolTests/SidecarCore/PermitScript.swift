@@ -1,5 +1,8 @@
+@testable import Identity
 @testable import Primitives
+@testable import SidecarLogic
 @testable import SidecarProtocol
+@testable import Workloads
 
 /// A fault that is put into the model, to see that the oracle notices it.
 enum PermitMutant: CaseIterable {

@@ -1,6 +1,8 @@
 import Testing
 
-@testable import SidecarProtocol
+@testable import Identity
+@testable import SidecarLogic
+@testable import Workloads
 
 @Suite struct ServedPortsTests {
     private func served(

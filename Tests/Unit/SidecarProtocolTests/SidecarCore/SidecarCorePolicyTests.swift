@@ -1,7 +1,10 @@
 import Testing
 
+@testable import Identity
 @testable import Primitives
+@testable import SidecarLogic
 @testable import SidecarProtocol
+@testable import Workloads
 
 /// What a policy does to a sidecar's core, with the two of `PermitState`.
 @Suite struct SidecarCorePolicyTests {

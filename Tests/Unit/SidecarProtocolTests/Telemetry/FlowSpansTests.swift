@@ -1,6 +1,9 @@
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Testing
+import Workloads
 
 /// What a message of Protocol Buffers holds, read by the encoding's rules alone.
 private struct Message {

@@ -1,6 +1,9 @@
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite("What a collector says of spans that it took in part")
 struct PartialSuccessTests {

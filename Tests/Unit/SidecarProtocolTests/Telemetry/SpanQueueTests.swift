@@ -1,6 +1,9 @@
+import Identity
 import Primitives
+import SidecarLogic
 import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite("Spans that wait for the collector")
 struct SpanQueueTests {

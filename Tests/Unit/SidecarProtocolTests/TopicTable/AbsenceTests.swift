@@ -1,6 +1,7 @@
 import Primitives
 import Testing
 
+@testable import NodeLogic
 @testable import SidecarProtocol
 
 @Suite("Hosts that others miss")

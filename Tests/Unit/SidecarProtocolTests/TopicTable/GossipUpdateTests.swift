@@ -2,6 +2,8 @@ import Overlay
 import Primitives
 import Testing
 
+@testable import Identity
+@testable import NodeLogic
 @testable import SidecarProtocol
 
 @Suite("News in a domain of many hosts")
@@ -86,7 +88,7 @@ struct GossipUpdateTests {
         let told = feed(&table, .neighbourSaid(Neighbour(number: 1), .announcement(host.bytes)))
         let pushed = neighbours.filter { announcements(told, to: $0) == 1 }
         #expect(pushed.count == Limits.gossipPushesMaximum)
-        let id = UpdateIndex.id(of: host.bytes)
+        let id = AnnouncementStore.updateID(of: host.bytes)
         // It only says again what is known, and so the others have time.
         #expect(feed(&table, .deadline, after: Limits.gossipDigestSpan).isEmpty)
         let digests = feed(&table, .deadline, after: Limits.gossipRenewalDigestSpan)

@@ -1,3 +1,5 @@
+import Identity
+import NodeLogic
 import Primitives
 import SidecarProtocol
 

@@ -1,6 +1,8 @@
 import Primitives
 import Testing
 
+@testable import Identity
+@testable import NodeLogic
 @testable import SidecarProtocol
 
 @Suite("Greetings on a local network")

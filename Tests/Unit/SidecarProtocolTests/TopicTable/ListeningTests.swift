@@ -2,6 +2,8 @@ import Primitives
 import SeededInput
 import Testing
 
+@testable import Identity
+@testable import NodeLogic
 @testable import SidecarProtocol
 
 @Suite("Announcements go to those who listen")

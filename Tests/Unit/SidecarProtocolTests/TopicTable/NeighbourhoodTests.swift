@@ -1,7 +1,10 @@
 import Primitives
 import Testing
 
+@testable import Identity
+@testable import NodeLogic
 @testable import SidecarProtocol
+@testable import Workloads
 
 @Suite("Whom a node meets")
 struct NeighbourhoodTests {

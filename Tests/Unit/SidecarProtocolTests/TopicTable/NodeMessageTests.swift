@@ -1,7 +1,9 @@
+import Identity
 import Overlay
 import Primitives
 import SidecarProtocol
 import Testing
+import Workloads
 
 @Suite struct NodeMessageTests {
     static let topic = TopicID([UInt8](repeating: 3, count: 16))!

@@ -1,5 +1,6 @@
-import SidecarProtocol
+import SidecarLogic
 import Testing
+import Workloads
 
 @Suite("Acknowledgements that say nothing else")
 struct BareAcknowledgementTests {

@@ -1,7 +1,9 @@
+import Identity
 import Primitives
 import SeededInput
-import SidecarProtocol
+import SidecarLogic
 import Testing
+import Workloads
 
 @Suite("Fragments of datagrams to virtual addresses")
 struct FragmentTests {

@@ -1,7 +1,8 @@
 import Primitives
 import SeededInput
-import SidecarProtocol
+import SidecarLogic
 import Testing
+import Workloads
 
 @Suite("Frames")
 struct FrameTests {

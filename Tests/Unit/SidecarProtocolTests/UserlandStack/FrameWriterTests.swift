@@ -1,7 +1,9 @@
+import Identity
 import Primitives
 import SeededInput
-import SidecarProtocol
+import SidecarLogic
 import Testing
+import Workloads
 
 @Suite("Frames that the stack writes")
 struct FrameWriterTests {

@@ -1,5 +1,7 @@
+import Identity
 import Primitives
-import SidecarProtocol
+import SidecarLogic
+import Workloads
 
 /// A gate with what it asked for, by kind.
 final class GateBench {

@@ -1,4 +1,5 @@
-import SidecarProtocol
+import SidecarLogic
+import Workloads
 
 /// Frames as a workload's kernel would write them, built byte by byte and apart from `FrameWriter`.
 struct SampleFrames {

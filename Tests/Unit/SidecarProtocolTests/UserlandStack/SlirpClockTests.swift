@@ -1,5 +1,5 @@
 import Primitives
-import SidecarProtocol
+import SidecarLogic
 import Testing
 
 @Suite struct SlirpClockTests {

@@ -1,5 +1,6 @@
-import SidecarProtocol
+import SidecarLogic
 import Testing
+import Workloads
 
 @Suite("The gate and connections that have ended")
 struct StackGateEndTests {

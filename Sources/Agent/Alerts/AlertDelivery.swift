@@ -1,0 +1,83 @@
+// Sends one alert by curl. The address and the password reach it through a file in memory, never as arguments.
+
+import CLinuxShims
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import SystemIO
+
+package enum AlertDelivery {
+    package struct Failure: Error {
+        let kind: DeliveryFailure
+        var detail = ""
+
+        package var text: String { kind.text + (detail.isEmpty ? "" : " (\(detail))") }
+    }
+
+    private static let connectSeconds = 3
+
+    /// The process that the runner starts.
+    package static func run() -> Never {
+        let hex = getenv(AlertMessage.variable).map { String(cString: $0) } ?? ""
+        unsetenv(AlertMessage.variable)
+        guard let message = [UInt8](hex: hex).flatMap(AlertMessage.init(canonical:)) else { exit(64) }
+        if message.isProbe { exit(isReached(message.receiver) ? 0 : DeliveryFailure.unreachable.rawValue) }
+        do throws(Failure) { try send(message) } catch {
+            let line = "\(WallClock.rfc3339(WallClock.now())) \(message.receiver.label): \(error.text)"
+            StandardError.write(Table.visible(line) + "\n")
+            exit(error.kind.rawValue)
+        }
+        exit(0)
+    }
+
+    package static func send(_ message: AlertMessage, isTest: Bool = false) throws(Failure) {
+        guard let curl = ProgramSearch.find("curl", folder: "/", searchPath: "") else {
+            throw Failure(kind: .noCurl)
+        }
+        let request = AlertRequest(message, isTest: isTest, at: WallTime.current())
+        let file = mesh_memory_file("options")
+        defer { close(file) }
+        guard writeAll(file, Array(request.configuration.utf8)), fcntl(file, F_SETFD, 0) == 0 else {
+            throw Failure(kind: .other, detail: errorText(errno))
+        }
+        let words = [
+            curl, "--disable", "--silent", "--connect-timeout", "\(connectSeconds)", "--max-time", "20",
+            "--output", "/dev/null",
+            "--write-out", "%{response_code}", "--config", "/proc/self/fd/\(file)",
+        ]
+        let input = ToolRun.Pipe(STDIN_FILENO) { _ = writeAll($0, Array(request.body.utf8)) }
+        guard let run = try? ToolRun.run(words, through: input) else { throw Failure(kind: .noCurl) }
+        let (code, answer) = (run.status >> 8 & 0xFF, Int(String(decoding: run.output, as: UTF8.self)) ?? 0)
+        guard !run.hasSucceeded || message.receiver.form != .mail && !(200..<300).contains(answer) else {
+            return
+        }
+        let kind: DeliveryFailure =
+            switch code {
+            case 6, 7, 28: .unreachable
+            case 35, 58, 59, 60, 64, 77: .tls
+            case 67, 94: .login
+            default: [401, 403, 530, 535].contains(answer) ? .login : answer >= 300 ? .refused : .other
+            }
+        throw Failure(kind: kind, detail: answer >= 300 ? "status \(answer)" : "curl's exit code \(code)")
+    }
+
+    private static func isReached(_ receiver: AlertReceiver) -> Bool {
+        var (hints, found): (addrinfo, UnsafeMutablePointer<addrinfo>?) = (addrinfo(), nil)
+        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
+        guard let (host, port) = receiver.endpoint, getaddrinfo(host, "\(port)", &hints, &found) == 0,
+            let found
+        else {
+            return false
+        }
+        defer { freeaddrinfo(found) }
+        return sequence(first: found.pointee, next: { $0.ai_next?.pointee }).contains { address in
+            let descriptor = socket(address.ai_family, address.ai_socktype, 0)
+            defer { close(descriptor) }
+            var patience = timeval(tv_sec: connectSeconds, tv_usec: 0)
+            setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
+            return connect(descriptor, address.ai_addr, address.ai_addrlen) == 0
+        }
+    }
+}

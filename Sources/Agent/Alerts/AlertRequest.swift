@@ -1,0 +1,151 @@
+// A message in the form that its receiver wants, as options and input for curl. Pure.
+
+import HostClient
+import HostSupport
+import Inspection
+import Placement
+import Primitives
+
+struct AlertRequest {
+    private(set) var options: [(name: String, value: String?)] = []
+    private(set) var body = ""
+    private let title: String
+    private let text: String
+    private let receiver: AlertReceiver
+
+    /// - Parameter isTest: for `mesh alerts test`; the message's trouble isn't told.
+    init(_ message: AlertMessage, isTest: Bool = false, at now: WallTime) {
+        receiver = message.receiver
+        title = isTest ? "Test of mesh's alerts" : Table.visible(message.title)
+        text = isTest ? "Alerts from \(message.sender) arrive here." : AlertRequest.text(of: message)
+        options = [
+            ("url", receiver.address), ("proto", "=http,https,smtp,smtps"), ("noproxy", "*"),
+            ("globoff", nil),
+        ]
+        if let user = receiver.options["user"] {
+            options.append(("user", "\(user):\(receiver.options["password"] ?? "")"))
+        }
+        if let token = receiver.options["token"] {
+            options.append(("header", "Authorization: Bearer \(token)"))
+        }
+        let isAlarm = !message.isEnd && !isTest
+        switch receiver.form {
+        case .mail: mail(message, at: now)
+        case .ntfy:
+            post(text, as: "text/plain; charset=utf-8")
+            let headers = [
+                "Title: \(title)", "Priority: \(isAlarm ? "high" : "default")",
+                "Tags: \(isAlarm ? "warning" : "white_check_mark")",
+            ]
+            options += headers.map { ("header", $0) }
+        case .slack:
+            let plain = "*\(title)*\n\(text)".replacing("&", with: "&amp;").replacing("<", with: "&lt;")
+                .replacing(">", with: "&gt;")
+            post(.object(["text": .text(plain)]))
+        case .discord:
+            post(
+                .object([
+                    "content": .text("**\(title)**\n\(text)"),
+                    "allowed_mentions": .object(["parse": .list([])]),
+                ]))
+        case .hook:
+            post(
+                isTest
+                    ? .object(["state": .text("test"), "title": .text(title), "text": .text(text)])
+                    : json(message))
+        }
+    }
+
+    /// As a config file of curl has them.
+    var configuration: String {
+        options.map { name, value in
+            name
+                + (value.map { " = \"\($0.replacing("\\", with: "\\\\").replacing("\"", with: "\\\""))\"" }
+                    ?? "") + "\n"
+        }.joined()
+    }
+
+    private static func text(of message: AlertMessage) -> String {
+        let (incident, trouble) = (message.incident, message.incident.trouble)
+        let lines: [String]
+        if message.isEnd, let end = incident.end {
+            let span = Amount.span(seconds: Int(end.seconds - incident.since.seconds))
+            lines = ["This problem ended at \(end.shortText), after \(span)."]
+        } else {
+            let subject =
+                trouble.kind.isOfService ? "\(trouble.name) on \(trouble.host): " : "\(trouble.title): "
+            let command =
+                switch trouble.kind {
+                case .hostLost: "mesh hosts"
+                case .unhealthy, .restarting, .failed: "mesh history \(trouble.name)"
+                case .disk, .memory: "mesh top"
+                case .backup, .certificate: "mesh check on \(trouble.host)"
+                }
+            lines = [subject + trouble.text, "Since \(incident.since.shortText). See \(command)."]
+        }
+        return lines.map(Table.visible).joined(separator: "\n")
+    }
+
+    private func json(_ message: AlertMessage) -> JSON {
+        message.incident.trouble.json.adding([
+            "id": .text(message.incident.id), "state": .text(message.isEnd ? "resolved" : "firing"),
+            "title": .text(title),
+            "text": .text(text), "since": .text(message.incident.since.rfc3339),
+            "until": message.incident.end.flatMap { message.isEnd ? .text($0.rfc3339) : nil } ?? .null,
+            "sender": .text(message.sender),
+        ])
+    }
+
+    private mutating func post(_ json: JSON) { post("\(json)", as: "application/json") }
+
+    private mutating func post(_ content: String, as type: String) {
+        body = content
+        options += [
+            ("data-binary", "@-"), ("header", "Content-Type: \(type)"), ("header", "Expect:"),
+            ("user-agent", "mesh"),
+        ]
+    }
+
+    private mutating func mail(_ message: AlertMessage, at now: WallTime) {
+        let user = receiver.options["user"]
+        let from =
+            receiver.options["from"] ?? user.flatMap { $0.contains("@") ? $0 : nil } ?? receiver.recipients[0]
+        options +=
+            [("mail-from", from), ("upload-file", "-")] + receiver.recipients.map { ("mail-rcpt", $0) }
+        // A password never crosses a network in the clear, unless the file says so.
+        let isLocal = ["localhost", "127.0.0.1", "::1"].contains(receiver.endpoint?.host)
+        if let spec = receiver.options["tls"] {
+            if spec == "true" { options.append(("ssl-reqd", nil)) }
+        } else if !isLocal {
+            options.append((user == nil ? "ssl" : "ssl-reqd", nil))
+        }
+        let thread = "\(message.incident.id)@mesh.invalid"
+        let head =
+            [
+                "From: mesh <\(from)>", "To: \(receiver.recipients.joined(separator: ", "))",
+                "Subject: \(title)",
+                "Date: \(AlertRequest.date(now))", "Message-ID: <\(message.isEnd ? "end." : "")\(thread)>",
+                "Auto-Submitted: auto-generated", "MIME-Version: 1.0",
+                "Content-Type: text/plain; charset=utf-8",
+                "Content-Transfer-Encoding: 8bit",
+            ] + (message.isEnd ? ["In-Reply-To: <\(thread)>"] : [])
+        body = (head + [""] + text.split(separator: "\n").map(String.init)).map { $0 + "\r\n" }.joined()
+    }
+
+    /// As RFC 5322 has it.
+    private static func date(_ time: WallTime) -> String {
+        let date = WallTime.civil(daysSinceEpoch: time.seconds / 86_400)
+        let months = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"]
+        return
+            "\(date.day) \(months[Int(date.month) - 1]) \(date.year) \(time.shortText.dropFirst(11).dropLast()) +0000"
+    }
+}
+
+extension Trouble {
+    package var json: JSON {
+        .object([
+            "kind": .text(kind.rawValue), "name": name.isEmpty ? .null : .text(name), "host": .text(host),
+            "title": .text(title), "text": .text(text),
+        ])
+    }
+}

@@ -1,0 +1,176 @@
+// `mesh docker-api NAMESPACE FOLDER`: the reading part of docker's Engine API, for the containers of one project.
+//
+// Theory of operation
+//
+//   A launcher whose program has the socket starts this process at the first connection, with the listener as its standard
+//   input. The launcher names the namespace, so no request can choose another. The process ends after a minute without
+//   connections, or with the launcher. Only the routes below answer, and only to GET and HEAD.
+
+import CLinuxShims
+import Glibc
+import HostClient
+import HostSupport
+import Images
+import Primitives
+import SystemIO
+import Workloads
+
+package struct DockerAPI {
+    let project: DockerProject
+    let usage = DomainUsage()
+
+    /// Clients of any version get the same answers.
+    private static let version = "1.47"
+    private static let headers = ["Api-Version: \(version)", "Ostype: linux", "Swarm: inactive"]
+    static let connectionsMaximum = 128
+
+    package static func runIfNamed(_ words: [String]) {
+        guard words.count == 3, words[0] == DockerName.serverVerb else { return }
+        _ = mesh_close_range(3, .max)
+        // All that it has started ends with it.
+        signal(SIGTERM) { _ in
+            signal(SIGTERM, SIG_DFL)
+            kill(getsid(0) == getpid() ? 0 : getpid(), SIGTERM)
+        }
+        mesh_set_parent_death_signal(SIGTERM)
+        chdir("/")
+        RunnerClient.forbidStart()
+        let api = DockerAPI(
+            project: DockerProject(namespace: words[1], instanceFolder: words[2], paths: .current()))
+        let server = HTTPServer(
+            listener: dup(STDIN_FILENO), connectionsMaximum: connectionsMaximum, refusesWhenFull: true,
+            idleSeconds: 60)
+        dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO)
+        mesh_release_start_memory()
+        server.serveRequests { request, connection in
+            var response = api.respond(to: request, connection)
+            response?.headers += headers
+            return response
+        }
+    }
+
+    private static func failure(_ status: HTTPResponse.Status, _ message: String) -> HTTPResponse {
+        .json(.object(["message": .text(message)]), status)
+    }
+
+    /// Nil where it has sent a stream.
+    func respond(to request: HTTPRequest, _ connection: Int32) -> HTTPResponse? {
+        guard request.isReading else {
+            return DockerAPI.failure(
+                .forbidden,
+                "mesh's Docker API is read-only; use mesh apply, mesh restart or mesh exec on a host")
+        }
+        var path = request.path
+        if let first = path.first, first.hasPrefix("v"), Double(first.dropFirst()) != nil {
+            path.removeFirst()
+        }
+        switch path.first {
+        case "_ping": return HTTPResponse(type: "text/plain; charset=utf-8", body: Array("OK".utf8))
+        case "version": return .json(DockerAPI.engine)
+        case "info", "containers", "events", "images", "networks": break
+        case "services", "tasks", "nodes", "swarm":
+            return DockerAPI.failure(.unavailable, "This node is not a swarm manager.")
+        default: return DockerAPI.unknown
+        }
+        let all: [DockerContainer]
+        do throws(Complaint) { all = try project.awaitedContainers() } catch {
+            return DockerAPI.failure(.unavailable, error.description)
+        }
+        do throws(Complaint) { return try route(path, request, all, connection) } catch {
+            return DockerAPI.failure(.badRequest, error.description)
+        }
+    }
+
+    private static let unknown = failure(
+        .notFound,
+        "mesh's Docker API has containers with their logs and stats, events, images and networks alone")
+
+    private func route(
+        _ path: [String], _ request: HTTPRequest, _ all: [DockerContainer], _ connection: Int32
+    ) throws(Complaint) -> HTTPResponse? {
+        func stream(_ type: String, _ send: (HTTPStream) -> Void) -> HTTPResponse? {
+            guard request.method == "GET" else { return HTTPResponse(type: type) }
+            HTTPStream(HTTPResponse(type: type, headers: DockerAPI.headers), to: connection).map(send)
+            return nil
+        }
+        switch path {
+        case ["info"]: return .json(info(all))
+        case ["containers", "json"]: return .json(try DockerAPI.list(all, request))
+        case ["events"]:
+            let events = DockerEvents(
+                project: project,
+                filters: try DockerFilters(request.query["filters"], known: DockerFilters.ofEvents),
+                until: try request.time("until"))
+            return stream("application/json") { events.send(to: $0, from: all) }
+        case _ where path[0] == "images" || path[0] == "networks":
+            return DockerResources(all).answer(path).map { .json($0) }
+                ?? DockerAPI.failure(.notFound, "No such \(path[0].dropLast()) in this project")
+        default: break
+        }
+        guard path[0] == "containers", path.count >= 3 else { return DockerAPI.unknown }
+        let called = path[1..<(path.count - 1)].joined(separator: "/")
+        guard let container = DockerAPI.find(called, among: all) else {
+            return DockerAPI.failure(.notFound, "No such container: \(called)")
+        }
+        switch path.last {
+        case "json": return .json(container.details)
+        case "logs":
+            return stream(
+                "application/vnd.docker.multiplexed-stream",
+                try DockerLogs(request, of: container, among: all).send)
+        case "stats":
+            let stats = DockerStats(container, among: all, usage)
+            guard request.query["stream"] == nil || request.flag("stream") else {
+                return .json(stats.sample(isAtOnce: request.flag("one-shot")))
+            }
+            return stream("application/json", stats.send)
+        default: return DockerAPI.unknown
+        }
+    }
+
+    /// By its name, or by a beginning of its id that no other has.
+    static func find(_ text: String, among all: [DockerContainer]) -> DockerContainer? {
+        let name = text.hasPrefix("/") ? String(text.dropFirst()) : text
+        if let named = all.first(where: { $0.name == name }) { return named }
+        let found = all.filter { $0.id.hasPrefix(text) }
+        return found.count == 1 ? found[0] : nil
+    }
+
+    static func list(_ all: [DockerContainer], _ request: HTTPRequest) throws(Complaint) -> JSON {
+        let filters = try DockerFilters(request.query["filters"], known: DockerFilters.ofContainers)
+        let limit = request.query["limit"].flatMap { Int($0) }.flatMap { $0 > 0 ? $0 : nil }
+        let showsAll = request.flag("all") || filters.namesState || limit != nil
+        let shown = all.filter {
+            (showsAll || [.running, .restarting].contains($0.state)) && filters.admits($0)
+        }
+        let newest = shown.sorted { ($1.created, $0.slot) < ($0.created, $1.slot) }.prefix(limit ?? .max)
+        return .list(newest.map { $0.summary(at: WallClock.now()) })
+    }
+
+    private static var engine: JSON {
+        let facts: JSON = .object([
+            "ApiVersion": .text(version), "MinAPIVersion": .text("1.12"), "Os": .text("linux"),
+            "Arch": .text(ImageProcessor.own),
+        ])
+        return facts.adding([
+            "Version": .text(Release.version), "Platform": .object(["Name": .text("mesh")]),
+            "Components": .list([
+                .object(["Name": .text("Engine"), "Version": .text(Release.version), "Details": facts])
+            ]),
+        ])
+    }
+
+    private func info(_ all: [DockerContainer]) -> JSON {
+        let running = all.count { $0.state == .running }
+        return .object([
+            "ID": .text("mesh-" + project.namespace), "Name": .text(ownHostName()),
+            "ServerVersion": .text(Release.version), "OSType": .text("linux"),
+            "OperatingSystem": .text("mesh"),
+            "Containers": .number(all.count), "ContainersRunning": .number(running),
+            "ContainersPaused": .number(0), "ContainersStopped": .number(all.count - running),
+            "Images": .number(Set(all.map(\.image)).count), "LoggingDriver": .text("json-file"),
+            "NCPU": .number(DockerStats.processors), "MemTotal": .number(DockerStats.hostMemory),
+            "Swarm": .object(["LocalNodeState": .text("inactive"), "NodeID": .text("")]),
+        ])
+    }
+}

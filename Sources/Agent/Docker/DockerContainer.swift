@@ -1,0 +1,200 @@
+// One instance of a service, in the terms of docker's Engine API. Pure.
+//
+// Variables, a command's arguments and mounts are not part of it, so no answer can show them: they may hold secrets.
+
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+struct DockerContainer: Equatable {
+    enum State: String { case created, running, restarting, exited }
+
+    let slot: Slot
+    var state = State.created
+    var health: ManagedWorkload.Health.State?
+    /// Nil for this one.
+    var host: String?
+    /// On this host the launcher's process id; on another one the version of its spec.
+    var run = 0
+    var restarts = 0
+    var exitCode = 0
+    /// In seconds since 1970.
+    var created = 0
+    /// When it started or ended, as its state says.
+    var since = 0
+    var image = ""
+    var imageID = ""
+    /// The command's first word.
+    var program = ""
+    /// `NAME=value`, of the service and of its image.
+    var ownLabels: [String] = []
+    var imageLabels: [String] = []
+    /// `80/tcp`.
+    var exposed: [String] = []
+    var published: [Publication] = []
+    var limits = ResourceLimits()
+    /// By which the program that asks reaches it.
+    var address = ""
+
+    init(_ slot: Slot) { self.slot = slot }
+
+    var project: String { slot.workload.namespace }
+    var network: String { project + "_default" }
+
+    /// New labels make a new container, as they do with docker: proxies read them again at its start.
+    var id: String { SHA256.hash(Array(([slot.description] + ownLabels).joined(separator: "\0").utf8)).hex }
+
+    var name: String {
+        if slot.number == 0, let name = note(DockerName.nameLabel) { return name }
+        return "\(project)-\(note(DockerName.serviceLabel) ?? slot.workload.name)-\(UInt64(slot.number) + 1)"
+    }
+
+    /// The instances of its service on its host, itself among them.
+    func siblings(among all: [DockerContainer]) -> [DockerContainer] {
+        all.filter { $0.slot.workload == slot.workload && $0.host == host }
+    }
+
+    /// Whether its program is the one that ran then. On another host the version alone changes with a new config, and the
+    /// time alone with a new runner.
+    func continues(_ former: DockerContainer) -> Bool {
+        guard host == former.host, restarts <= former.restarts else { return false }
+        return run == former.run || host != nil && abs(since - former.since) <= 1
+    }
+
+    private func note(_ key: String) -> String? {
+        ownLabels.last { $0.hasPrefix(key + "=") }.map { String($0.dropFirst(key.count + 1)) }
+    }
+
+    var labels: [String: String] {
+        var labels = [DockerName.serviceLabel: slot.workload.name]
+        for label in imageLabels + ownLabels {
+            let key = label.prefix { $0 != "=" }
+            labels[String(key)] = String(label.dropFirst(key.count + 1))
+        }
+        labels[DockerName.nameLabel] = nil
+        labels[DockerName.portsLabel] = nil
+        labels["com.docker.compose.project"] = project
+        labels["com.docker.compose.container-number"] = "\(UInt64(slot.number) + 1)"
+        labels["com.docker.compose.oneoff"] = "False"
+        labels["mesh.workload"] = slot.workload.description
+        labels["mesh.host"] = host
+        return labels
+    }
+
+    /// `80/tcp`, each once.
+    private var ports: [String] {
+        let listed = (note(DockerName.portsLabel) ?? "").split(separator: " ").map(String.init)
+        let spelled = (exposed + listed).map { $0.contains("/") ? $0 : $0 + "/tcp" }
+        return Set(spelled + published.map(DockerContainer.target))
+            .filter { UInt16($0.prefix { $0 != "/" }) != nil }.sorted()
+    }
+
+    private static func target(_ line: Publication) -> String { "\(line.target)/\(line.port.protocol)" }
+}
+
+// MARK: - As clients read it
+
+extension DockerContainer {
+    /// An entry of `GET /containers/json`.
+    func summary(at now: Int) -> JSON {
+        .object([
+            "Id": .text(id), "Names": .list([.text("/" + name)]), "Image": .text(image),
+            "ImageID": .text(imageID), "Command": .text(program), "Created": .number(created),
+            "State": .text(state.rawValue), "Status": .text(status(at: now)), "Labels": .texts(labels),
+            "Ports": .list(ports.flatMap(summaries)), "Mounts": .list([]),
+            "HostConfig": .object(["NetworkMode": .text(network)]),
+            "NetworkSettings": .object(["Networks": networks]),
+        ])
+    }
+
+    /// `GET /containers/ID/json`.
+    var details: JSON {
+        let open = JSON.object(ports.map { JSON.Member(key: $0, value: .object([])) })
+        let bindings = JSON.object(ports.map { JSON.Member(key: $0, value: self.bindings(of: $0)) })
+        return .object([
+            "Id": .text(id), "Name": .text("/" + name), "Created": .text(WallClock.rfc3339(created)),
+            "Path": .text(program), "Args": .list([]), "Image": .text(imageID), "State": stateDetails,
+            "RestartCount": .number(restarts), "Platform": .text("linux"), "Mounts": .list([]),
+            "Config": .object([
+                "Hostname": .text(slot.workload.name), "Image": .text(image), "Env": .list([]),
+                "Cmd": .list([.text(program)]), "Labels": .texts(labels), "Tty": .bool(false),
+                "OpenStdin": .bool(false), "ExposedPorts": open,
+            ]),
+            "HostConfig": .object([
+                "NetworkMode": .text(network), "Memory": .number(Int(clamping: limits.memory)),
+                "NanoCpus": .number(Int(Int32(clamping: limits.processors)) * 1_000_000),
+                "LogConfig": .object(["Type": .text("json-file"), "Config": .object([])]),
+            ]),
+            "NetworkSettings": .object(["Ports": bindings, "Networks": networks]),
+        ])
+    }
+
+    private var stateDetails: JSON {
+        let never = JSON.text("0001-01-01T00:00:00Z")
+        let time = JSON.text(WallClock.rfc3339(since))
+        let facts: JSON = .object([
+            "Status": .text(state.rawValue), "Running": .bool(state == .running || state == .restarting),
+            "Restarting": .bool(state == .restarting), "Paused": .bool(false), "Dead": .bool(false),
+            "OOMKilled": .bool(false), "Pid": .number(0), "ExitCode": .number(exitCode), "Error": .text(""),
+            "StartedAt": state == .created ? never : time, "FinishedAt": state == .exited ? time : never,
+        ])
+        guard let health else { return facts }
+        return facts.adding(["Health": .object(["Status": .text(health.rawValue), "Log": .list([])])])
+    }
+
+    private func status(at now: Int) -> String {
+        let span = DockerContainer.span(max(0, now - since))
+        switch state {
+        case .created: return "Created"
+        case .restarting: return "Restarting (\(exitCode))"
+        case .exited: return "Exited (\(exitCode)) \(span) ago"
+        case .running:
+            return "Up \(span)" + (health.map { $0 == .starting ? " (health: starting)" : " (\($0))" } ?? "")
+        }
+    }
+
+    private static func span(_ seconds: Int) -> String {
+        let units = [(86_400, "days"), (3_600, "hours"), (60, "minutes")]
+        let (size, name) = units.first { seconds >= 2 * $0.0 } ?? (1, seconds == 1 ? "second" : "seconds")
+        return "\(seconds / size) \(name)"
+    }
+
+    var networkID: String { SHA256.hash(Array(network.utf8)).hex }
+
+    private var networks: JSON {
+        let facts: JSON = .object([
+            "NetworkID": .text(networkID), "IPAddress": .text(state == .running ? address : ""),
+            "Aliases": .list([.text(slot.workload.name)]),
+        ])
+        return .object([JSON.Member(key: network, value: facts)])
+    }
+
+    private func lines(to port: String) -> [(address: JSON, port: Int)] {
+        published.filter { DockerContainer.target($0) == port }.map {
+            (.text($0.address.map { "\($0)" } ?? "0.0.0.0"), Int($0.port.port))
+        }
+    }
+
+    private func bindings(of port: String) -> JSON {
+        let all = lines(to: port).map {
+            JSON.object(["HostIp": $0.address, "HostPort": .text("\($0.port)")])
+        }
+        return all.isEmpty ? .null : .list(all)
+    }
+
+    private func summaries(of port: String) -> [JSON] {
+        let number = port.prefix { $0 != "/" }
+        let inner: JSON = .object([
+            "PrivatePort": .number(Int(number) ?? 0), "Type": .text(String(port.dropFirst(number.count + 1))),
+        ])
+        let all = lines(to: port).map { inner.adding(["IP": $0.address, "PublicPort": .number($0.port)]) }
+        return all.isEmpty ? [inner] : all
+    }
+}
+
+extension JSON {
+    static func texts(_ texts: [String: String]) -> JSON {
+        .object(texts.sorted { $0.key < $1.key }.map { Member(key: $0.key, value: .text($0.value)) })
+    }
+}

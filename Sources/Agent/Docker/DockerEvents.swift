@@ -1,0 +1,69 @@
+// `GET /events`: the differences between the project's containers from one second to the next.
+
+import HostSupport
+import Workloads
+
+struct DockerEvents {
+    let project: DockerProject
+    let filters: DockerFilters
+    /// In milliseconds since 1970.
+    let until: Int?
+
+    func send(to stream: HTTPStream, from first: [DockerContainer]) {
+        var known = first
+        while until.map({ WallClock.now() * 1_000 < $0 }) != false {
+            guard stream.wait(milliseconds: 1_000) else { return }
+            // While the runner starts again nothing is known, and nothing has ended.
+            guard let current = try? project.containers() else { continue }
+            for (container, action) in DockerEvents.changes(from: known, to: current)
+            where filters.admits(container, action: action) {
+                let event = DockerEvents.event(container, action, at: WallClock.now())
+                guard stream.send(Array("\(event)\n".utf8)) else { return }
+            }
+            known = current
+        }
+        stream.end()
+    }
+
+    static func changes(
+        from old: [DockerContainer], to new: [DockerContainer]
+    ) -> [(container: DockerContainer, action: String)] {
+        let before = Dictionary(old.map { ($0.id, $0) }) { first, _ in first }
+        let staying = Set(new.map(\.id))
+        var events: [(container: DockerContainer, action: String)] = []
+        for container in old where !staying.contains(container.id) {
+            if container.state == .running { events.append((container, "die")) }
+            events.append((container, "destroy"))
+        }
+        for container in new {
+            let former = before[container.id]
+            let (ran, runs) = (former?.state == .running, container.state == .running)
+            let goesOn = ran && runs && former.map(container.continues) == true
+            // A run that began and ended between two looks.
+            let wasBrief =
+                !ran && !runs && container.state != .created
+                && (container.restarts > former?.restarts ?? 0 || former?.state ?? .created == .created)
+            var actions = former == nil ? ["create"] : []
+            if ran, !goesOn { actions.append("die") }
+            if runs, !goesOn { actions.append("start") }
+            if wasBrief { actions += ["start", "die"] }
+            if let health = container.health, health != .starting, !goesOn || health != former?.health {
+                actions.append("health_status: \(health)")
+            }
+            events += actions.map { (container, $0) }
+        }
+        return events
+    }
+
+    private static func event(_ container: DockerContainer, _ action: String, at now: Int) -> JSON {
+        var attributes = container.labels
+        (attributes["name"], attributes["image"]) = (container.name, container.image)
+        if action == "die" { attributes["exitCode"] = "\(container.exitCode)" }
+        return .object([
+            "Type": .text("container"), "Action": .text(action), "scope": .text("local"),
+            "Actor": .object(["ID": .text(container.id), "Attributes": .texts(attributes)]),
+            "status": .text(action), "id": .text(container.id), "from": .text(container.image),
+            "time": .number(now), "timeNano": .number(now * 1_000_000_000),
+        ])
+    }
+}

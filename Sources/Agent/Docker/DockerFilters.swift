@@ -1,0 +1,70 @@
+// The parameter `filters` of lists and events: `{"label": ["a=b"]}`, or `{"label": {"a=b": true}}`. Pure.
+
+import HostSupport
+import Workloads
+
+struct DockerFilters {
+    private var values: [String: [String]] = [:]
+
+    static let ofContainers: Set<String> = [
+        "id", "name", "label", "status", "health", "ancestor", "network", "exited",
+    ]
+    static let ofEvents: Set<String> = ["type", "event", "container", "label", "image"]
+
+    init(_ text: String?, known: Set<String>) throws(Complaint) {
+        guard let text, !text.isEmpty else { return }
+        guard case .object(let members)? = JSON(parsing: Array(text.utf8)) else {
+            throw Complaint("the filters aren't a JSON object", fix: "write {\"label\": [\"a=b\"]}")
+        }
+        for member in members {
+            guard known.contains(member.key) else {
+                throw Complaint(
+                    "the filter \(member.key) isn't known",
+                    fix: "use \(known.sorted().joined(separator: ", "))")
+            }
+            var wanted = member.value.list.compactMap(\.text)
+            if case .object(let flags) = member.value { wanted = flags.map(\.key) }
+            if !wanted.isEmpty { values[member.key] = wanted }
+        }
+    }
+
+    /// Whether containers that don't run are asked for.
+    var namesState: Bool { values["status"] != nil || values["exited"] != nil }
+
+    /// All labels have to fit, and of each other filter one value.
+    ///
+    /// - Parameter action: of an event.
+    func admits(_ container: DockerContainer, action: String = "") -> Bool {
+        values.allSatisfy { key, wanted in
+            let fits = { (value: String) in DockerFilters.fits(container, action, key, value) }
+            return key == "label" ? wanted.allSatisfy(fits) : wanted.contains(where: fits)
+        }
+    }
+
+    private static func fits(_ container: DockerContainer, _ action: String, _ key: String, _ value: String)
+        -> Bool
+    {
+        switch key {
+        case "id": container.id.hasPrefix(value)
+        case "name": matches(container.name, value) || matches("/" + container.name, value)
+        case "container": container.id.hasPrefix(value) || container.name == value
+        case "label": container.labels.contains { value == $0.key || value == "\($0.key)=\($0.value)" }
+        case "status": container.state.rawValue == value
+        case "health": (container.health?.rawValue ?? "none") == value
+        case "exited": container.state == .exited && "\(container.exitCode)" == value
+        case "ancestor", "image": container.image == value || container.image.hasPrefix(value + ":")
+        case "network": container.network == value || container.networkID == value
+        case "type": value == "container"
+        default: action == value || action.hasPrefix(value + ":")
+        }
+    }
+
+    /// A part of the name. Of docker's regular expressions only `^`, `^/?` and `$` are known: a client's pattern must not
+    /// be able to keep a processor of the host busy.
+    private static func matches(_ name: String, _ pattern: String) -> Bool {
+        let (begins, ends) = (pattern.hasPrefix("^"), pattern.hasSuffix("$"))
+        let part = pattern.dropFirst(pattern.hasPrefix("^/?") ? 3 : begins ? 1 : 0).dropLast(ends ? 1 : 0)
+        if begins { return ends ? name == part : name.hasPrefix(part) }
+        return ends ? name.hasSuffix(part) : part.isEmpty || name.contains(part)
+    }
+}

@@ -1,0 +1,154 @@
+// The containers of one project on all hosts, as this host's runner knows them. Nothing of other namespaces gets past here.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+struct DockerProject {
+    let namespace: String
+    /// Of the workload that asks.
+    let instanceFolder: String
+    let paths: MeshPaths
+
+    /// Waits for a runner that is starting again. One that doesn't hear the domain tells of this host alone.
+    func awaitedContainers() throws(Complaint) -> [DockerContainer] {
+        let start = monotonicMilliseconds()
+        while case let waited = monotonicMilliseconds() - start, waited < 15_000 {
+            if let found = try? containers(needsDomain: waited < 5_000) { return found }
+            usleep(100_000)
+        }
+        throw Complaint("mesh-runner doesn't answer", fix: "try again, or see mesh ps on the host")
+    }
+
+    /// Nil while no runner can tell.
+    func containers(needsDomain: Bool = true) throws -> [DockerContainer]? {
+        guard let runner = try RunnerClient(paths) else { return nil }
+        var found: [Slot: DockerContainer] = [:]
+        for kept in try runner.list() where kept.workload.namespace == namespace {
+            found[kept.slot] = ownContainer(kept)
+        }
+        var works = try DomainHosts(own: runner).placed().works
+        if let domain = try DomainHosts(runner) {
+            let (list, hosts) = (try domain.placed(), try domain.all())
+            guard list.isHeard || !needsDomain else { return nil }
+            works += list.works
+            for host in hosts where host.isAlive && host.hostStatus.host != list.host {
+                for container in containers(of: host.hostStatus)
+                where found[container.slot]?.state != .running {
+                    found[container.slot] = container
+                }
+            }
+        }
+        let named = Set(found.keys.map(\.workload))
+        for work in works where work.workload.namespace == namespace && !named.contains(work.workload) {
+            var absent = DockerContainer(Slot(work.workload))
+            absent.state = work.isWanted ? .created : .exited
+            found[absent.slot] = absent
+        }
+        let table = try? FileContent.read(instanceFolder + "/" + MeshPaths.addressesName, atMost: 16 << 20)
+        let addresses = table.flatMap { try? VirtualAddresses(canonical: $0) }
+        return found.values.sorted { $0.slot < $1.slot }.map { completed($0, addresses) }
+    }
+
+    private func ownContainer(_ kept: ManagedWorkload) -> DockerContainer {
+        var container = DockerProject.container(kept)
+        // The runner's own count begins anew with each runner.
+        let folder = paths.keptFolder(kept.workload) + (kept.number == 0 ? "" : ".\(UInt64(kept.number) + 1)")
+        if container.state == .running, let launch = FileStatus(folder + "/launch") {
+            container.since = launch.modified
+        }
+        return container
+    }
+
+    /// Of another host. One of an earlier release tells its claims alone.
+    private func containers(of status: HostStatus) -> [DockerContainer] {
+        let now = WallTime.current()
+        let told = (status.details.instances ?? []).filter { $0.slot.workload.namespace == namespace }
+        let slots = Set(told.map(\.slot))
+        let claimed = status.claims.filter {
+            $0.key.workload.namespace == namespace && !slots.contains($0.key)
+        }
+        return (told.map { DockerProject.container($0.row(at: now)) } + claimed.map(DockerProject.container))
+            .map {
+                var container = $0
+                container.host = status.host
+                container.run = Int(truncatingIfNeeded: status.claims[container.slot]?.version ?? 0)
+                return container
+            }
+    }
+
+    private static func container(_ kept: ManagedWorkload) -> DockerContainer {
+        var container = DockerContainer(kept.slot)
+        container.state =
+            switch kept.state {
+            case .running, .ending: .running
+            case .waiting: kept.lastEnd.isEmpty ? .created : .restarting
+            case .ended, .stopped: .exited
+            }
+        (container.run, container.restarts) = (Int(kept.process), Int(clamping: kept.restarts))
+        container.since = WallClock.now() - (kept.state == .waiting ? 0 : Int(kept.span.seconds))
+        if container.state == .running {
+            container.health = kept.health?.state
+        } else {
+            container.exitCode = exitCode(kept.lastEnd)
+        }
+        return container
+    }
+
+    /// Of `last_end` as `mesh ps --json` has it; 1 for an end without a code.
+    static func exitCode(_ end: String) -> Int {
+        for (prefix, base) in [("exit code ", 0), ("signal ", 128)] where end.hasPrefix(prefix) {
+            return UInt8(end.dropFirst(prefix.count).prefix(while: \.isNumber)).map { base + Int($0) } ?? 1
+        }
+        return end.isEmpty ? 0 : 1
+    }
+
+    private static func container(_ slot: Slot, _ claim: HostStatus.Assignment) -> DockerContainer {
+        var container = DockerContainer(slot)
+        let signs = claim.signs
+        if claim.standing == .completed {
+            (container.state, container.exitCode) = (.exited, signs.contains(.succeeded) ? 0 : 1)
+        } else if signs.contains(.started) || claim.standing == .ending {
+            container.state = .running
+            container.health =
+                signs.contains(.unhealthy) ? .unhealthy : signs.contains(.healthy) ? .healthy : .starting
+        } else if signs.contains(.ended) {
+            (container.state, container.exitCode) = (.restarting, 1)
+        }
+        return container
+    }
+
+    /// With the facts of its order and its image.
+    private func completed(_ bare: DockerContainer, _ addresses: VirtualAddresses?) -> DockerContainer {
+        var container = bare
+        let name = container.slot.workload
+        // A service that the asking one may not call has none.
+        container.address = addresses?.address(of: name).map { "\(IPAddress(v4: $0))" } ?? ""
+        let order = OrderScope.allCases.lazy.compactMap {
+            StoredOrders.order(PlacementOrder.key(of: name), $0, in: paths)
+        }.first { $0.spec != nil }
+        container.created = order.map { Int($0.issuedAt.seconds) } ?? container.since
+        if container.since == 0 { container.since = container.created }
+        guard let spec = order?.spec ?? WorkloadSpec.kept(name, in: paths),
+            let config = spec.readConfiguration()
+        else {
+            return container
+        }
+        let imageName = try? ImageName(parsing: config.image.name)
+        let image = imageName.flatMap { ImageStore(paths: paths).image($0) }
+        if spec.health == nil, container.host != nil { container.health = nil }
+        (container.image, container.limits) = (config.image.name, config.limits)
+        container.imageID = imageName.flatMap { spec.images[$0] } ?? image?.digest ?? ""
+        let entrypoint = config.image.entrypoint.isEmpty ? image?.entrypoint ?? [] : config.image.entrypoint
+        container.program = (entrypoint + config.command + (image?.command ?? [])).first { !$0.isEmpty } ?? ""
+        (container.ownLabels, container.imageLabels) = (spec.labels, image?.labels ?? [])
+        (container.exposed, container.published) = (image?.ports ?? [], config.publish + spec.published)
+        return container
+    }
+}

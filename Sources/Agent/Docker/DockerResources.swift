@@ -1,0 +1,45 @@
+// The images and the network of a project's containers, which clients look up beside them. Pure.
+
+import HostSupport
+
+struct DockerResources {
+    private let containers: [DockerContainer]
+
+    init(_ containers: [DockerContainer]) { self.containers = containers }
+
+    /// Nil where the project has no such thing.
+    func answer(_ path: [String]) -> JSON? {
+        let first = containers.first
+        if path == ["networks"] { return .list([first].compactMap { $0.map(DockerResources.network) }) }
+        if path.first == "networks" {
+            guard let first, path.count == 2, path[1] == first.network || first.networkID.hasPrefix(path[1])
+            else { return nil }
+            return DockerResources.network(first)
+        }
+        guard path.last == "json" else { return nil }
+        var seen: Set<String> = [""]
+        let users = containers.filter { seen.insert($0.image).inserted }
+        guard path.count > 2 else { return .list(users.map { image($0, created: .number($0.created)) }) }
+        let name = path.dropFirst().dropLast().joined(separator: "/")
+        let user = users.first { user in
+            [name, name + ":latest"].contains(user.image) || user.imageID.hasPrefix(name)
+                || user.imageID.hasPrefix("sha256:" + name)
+        }
+        return user.map { image($0, created: .text(WallClock.rfc3339($0.created))) }
+    }
+
+    private func image(_ user: DockerContainer, created: JSON) -> JSON {
+        .object([
+            "Id": .text(user.imageID), "RepoTags": .list([.text(user.image)]), "RepoDigests": .list([]),
+            "Created": created, "Size": .number(0), "Os": .text("linux"), "Config": .object([]),
+            "Containers": .number(containers.count { $0.image == user.image }),
+        ])
+    }
+
+    private static func network(_ member: DockerContainer) -> JSON {
+        .object([
+            "Name": .text(member.network), "Id": .text(member.networkID), "Driver": .text("mesh"),
+            "Scope": .text("local"), "Labels": .texts(["com.docker.compose.project": member.project]),
+        ])
+    }
+}

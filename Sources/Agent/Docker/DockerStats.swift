@@ -1,0 +1,97 @@
+// `GET /containers/ID/stats`: a program's processor time and memory. One that doesn't run has zeros, as it has with docker.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import SystemIO
+import Workloads
+
+struct DockerStats {
+    private struct Reading {
+        /// In seconds since 1970.
+        var time = 0
+        var usage = ProcessUsage()
+        /// Of a clock that never steps.
+        var milliseconds = 0
+    }
+
+    static var processors: Int { max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))) }
+    static var hostMemory: Int { sysconf(Int32(_SC_PHYS_PAGES)) * Int(getpagesize()) }
+
+    private let container: DockerContainer
+    /// Readable once the launcher has ended, whose id may then be another process's; -1 where none runs here.
+    private let launcher: Int32
+    /// Its place among the service's running instances on its host.
+    private let rank: Int
+    private let others: DomainUsage
+
+    init(_ container: DockerContainer, among all: [DockerContainer], _ others: DomainUsage) {
+        (self.container, self.others) = (container, others)
+        rank = container.siblings(among: all).count { $0.state == .running && $0.slot < container.slot }
+        launcher = container.host == nil && container.run > 0 ? mesh_pidfd_open(pid_t(container.run)) : -1
+    }
+
+    private var hasEnded: Bool {
+        var polled = pollfd(fd: launcher, events: Int16(POLLIN), revents: 0)
+        return poll(&polled, 1, 0) > 0
+    }
+
+    /// - Parameter age: how many milliseconds old a reading of another host may be.
+    private func read(within age: Int) -> Reading {
+        var reading = Reading(time: WallClock.now(), milliseconds: monotonicMilliseconds())
+        if let host = container.host, container.state == .running {
+            let found = others.programs(of: container.slot.workload, on: host, within: age)
+            reading.milliseconds = found.milliseconds
+            reading.usage = found.usages.dropFirst(rank).first ?? ProcessUsage()
+        } else if launcher >= 0, !hasEnded {
+            reading.usage = ProcessUsage(below: pid_t(container.run), isExact: true)
+        }
+        return reading
+    }
+
+    /// - Parameter isAtOnce: without the reading of a second before.
+    func sample(isAtOnce: Bool) -> JSON {
+        let first = read(within: DomainUsage.usualAge)
+        guard !isAtOnce else { return json(first, after: Reading()) }
+        sleep(1)
+        return json(read(within: 900), after: first)
+    }
+
+    /// A sample each second, until a program on this host ends.
+    func send(to stream: HTTPStream) {
+        var (before, last) = (Reading(), Reading())
+        while !hasEnded {
+            let reading = read(within: before.time == 0 ? 900 : DomainUsage.usualAge)
+            if reading.milliseconds != last.milliseconds { before = last }
+            last = reading
+            guard stream.send(Array("\(json(last, after: before))\n".utf8)), stream.wait(milliseconds: 1_000)
+            else { return }
+        }
+        stream.end()
+    }
+
+    private func json(_ reading: Reading, after before: Reading) -> JSON {
+        func processor(_ reading: Reading) -> JSON {
+            let nanoseconds = reading.usage.ticks &* (1_000_000_000 / ProcessUsage.ticksPerSecond)
+            return .object([
+                "cpu_usage": .object(["total_usage": .number(Int(clamping: nanoseconds))]),
+                // The time of all processors, against which clients compute a share.
+                "system_cpu_usage": .number(reading.milliseconds * 1_000_000 * DockerStats.processors),
+                "online_cpus": .number(DockerStats.processors),
+            ])
+        }
+        let limit =
+            container.limits.memory > 0 ? Int(clamping: container.limits.memory) : DockerStats.hostMemory
+        return .object([
+            "id": .text(container.id), "name": .text("/" + container.name),
+            "read": .text(WallClock.rfc3339(reading.time)),
+            "preread": .text(WallClock.rfc3339(before.time)), "cpu_stats": processor(reading),
+            "precpu_stats": processor(before),
+            "memory_stats": .object([
+                "usage": .number(Int(clamping: reading.usage.memory)), "limit": .number(limit),
+                "stats": .object(["inactive_file": .number(0)]),
+            ]),
+            "pids_stats": .object([]), "blkio_stats": .object([]), "networks": .object([]),
+        ])
+    }
+}

@@ -1,0 +1,47 @@
+// The use of programs on other hosts, by `mesh top --json`. A dashboard has a connection for each container, and each of them
+// is a process, so they share one answer: the hosts are asked once for all.
+
+import HostSupport
+import Identity
+import SystemIO
+
+struct DomainUsage {
+    /// In milliseconds.
+    static let usualAge = 5_000
+
+    private let last = SharedBytes()
+
+    /// - Parameter age: how many milliseconds old the answer may be.
+    /// - Returns: its time by a clock that never steps, and the instances in an order that stays.
+    func programs(of workload: WorkloadName, on host: String, within age: Int) -> (
+        milliseconds: Int, usages: [ProcessUsage]
+    ) {
+        let answer = answer(about: workload.namespace, within: age)
+        let instances = answer["instances"].list.filter {
+            $0["workload"].text == "\(workload)" && $0["host"].text == host
+        }
+        let usages = instances.map { instance in
+            let program = instance["program"]
+            return ProcessUsage(
+                ticks: UInt64(clamping: program["cpu_ms"].integer ?? 0) &* ProcessUsage.ticksPerSecond
+                    / 1_000,
+                memory: UInt64(clamping: program["memory_bytes"].integer ?? 0))
+        }
+        return (answer["at"].integer ?? 0, usages)
+    }
+
+    private func answer(about namespace: String, within age: Int) -> JSON {
+        last.update { bytes in
+            if let known = JSON(parsing: bytes), monotonicMilliseconds() - (known["at"].integer ?? 0) < age {
+                return known
+            }
+            let output = (try? ToolRun.mesh(["top", "--json"]))?.output ?? []
+            let own = (JSON(parsing: output) ?? .null)["instances"].list.filter {
+                $0["workload"].text?.hasPrefix(namespace + "/") == true
+            }
+            let answer: JSON = .object(["at": .number(monotonicMilliseconds()), "instances": .list(own)])
+            bytes = Array(answer.description.utf8)
+            return answer
+        } ?? .null
+    }
+}

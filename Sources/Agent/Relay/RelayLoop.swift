@@ -1,0 +1,135 @@
+// Passes connections on inside a workload. Its listeners come by a channel, each with the name and port to call; it ends with
+// that channel.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+
+final class RelayLoop {
+    /// Beside connections: streams, listeners, epoll.
+    static let otherDescriptors = 64
+    private static let scratchBytes = 256 << 10
+    /// Connections that are taken before others are heard.
+    private static let acceptsMaximum = 64
+
+    private let channel: Int32
+    private let epoll = mesh_epoll_create()
+    private let connectionsMaximum: Int
+    /// Whom a listener's connections call.
+    private var callees: [Int32: sockaddr_in] = [:]
+    /// By both of their sockets.
+    private var connections: [Int32: RelayConnection] = [:]
+    /// Those of this turn that are to be closed.
+    private var over: [(connection: RelayConnection, isReset: Bool)] = []
+    /// Whether the listeners wait until some connection has ended.
+    private var isFull = false
+    private let scratch = UnsafeMutableRawBufferPointer.allocate(byteCount: scratchBytes, alignment: 16)
+
+    init(channel: Int32, connectionsMaximum: Int) {
+        self.channel = channel
+        self.connectionsMaximum = max(1, connectionsMaximum)
+        mesh_epoll_want(epoll, channel, UInt32(MESH_READY_IN), 0)
+    }
+
+    deinit {
+        scratch.deallocate()
+        close(epoll)
+    }
+
+    /// Returns when the channel's other end is closed.
+    func run() {
+        var ready = [mesh_readiness](repeating: mesh_readiness(), count: 128)
+        while true {
+            // Full for want of memory or of the system's descriptors, it tries again by itself.
+            let count = mesh_epoll_ready(epoll, &ready, Int32(ready.count), isFull ? 1_000 : -1)
+            if isFull { listen(true) }
+            for entry in ready.prefix(Int(max(0, count))) {
+                if entry.descriptor == channel {
+                    guard takeListener() else { return }
+                } else if callees[entry.descriptor] != nil {
+                    accept(entry.descriptor)
+                } else if let connection = connections[entry.descriptor] {
+                    proceed(connection, entry)
+                }
+            }
+            // Only now: a number that is free again would get what is still to be told of its former owner.
+            for (connection, isReset) in over { connection.close(isReset: isReset) }
+            over.removeAll()
+        }
+    }
+
+    // MARK: Listeners
+
+    /// False where the channel has ended.
+    private func takeListener() -> Bool {
+        var bytes = [UInt8](repeating: 0, count: 512)
+        var descriptors: [Int32] = [-1]
+        var count = 0
+        var sender: pid_t = 0
+        let size = mesh_receive(channel, &bytes, bytes.count, &descriptors, 1, &count, &sender)
+        if size < 0, errno == EAGAIN || errno == EINTR { return true }
+        guard size > 0 else { return false }
+        guard count == 1 else { return true }
+        let text = String(decoding: bytes[..<size], as: UTF8.self)
+        guard let callee = Sockets.resolve(text) else {
+            StandardError.write("the name of \(text) doesn't resolve\n")
+            exit(1)
+        }
+        callees[descriptors[0]] = callee
+        mesh_epoll_want(epoll, descriptors[0], UInt32(MESH_READY_IN), 0)
+        return true
+    }
+
+    /// Listeners that aren't looked at keep who comes waiting.
+    private func listen(_ isOn: Bool) {
+        guard isFull == isOn else { return }
+        isFull = !isOn
+        for listener in callees.keys {
+            mesh_epoll_want(epoll, listener, isOn ? UInt32(MESH_READY_IN) : 0, 0)
+        }
+    }
+
+    private func accept(_ listener: Int32) {
+        for _ in 0..<RelayLoop.acceptsMaximum {
+            guard connections.count / 2 < connectionsMaximum else { return listen(false) }
+            let client = Glibc.accept(listener, nil, nil)
+            guard client >= 0 else {
+                if [EMFILE, ENFILE, ENOBUFS, ENOMEM].contains(errno) { listen(false) }
+                return
+            }
+            guard dial(for: client, from: listener) else {
+                close(client)
+                return listen(false)
+            }
+        }
+    }
+
+    // MARK: Connections
+
+    private func dial(for client: Int32, from listener: Int32) -> Bool {
+        let callee = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+        guard callee >= 0, var address = callees[listener] else { return false }
+        for socket in [client, callee] { _ = fcntl(socket, F_SETFL, O_NONBLOCK) }
+        var on: Int32 = 1
+        setsockopt(callee, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
+        // A failure is seen like one that comes later.
+        _ = withUnsafePointer(to: &address) {
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                connect(callee, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
+            }
+        }
+        let connection = RelayConnection(client: client, callee: callee)
+        (connections[client], connections[callee]) = (connection, connection)
+        connection.watch(epoll)
+        return true
+    }
+
+    private func proceed(_ connection: RelayConnection, _ entry: mesh_readiness) {
+        let state = connection.proceed(entry.descriptor, entry.events, scratch)
+        guard state != .goesOn else { return connection.watch(epoll) }
+        connections[connection.client.socket] = nil
+        connections[connection.callee.socket] = nil
+        over.append((connection, state == .failed))
+        listen(true)
+    }
+}

@@ -1,0 +1,170 @@
+// Runs `mesh exec` or `mesh run` here for an operator on another host. The program doesn't outlive the link, or the key.
+
+import CLinuxShims
+import Glibc
+import HostClient
+import HostSupport
+import Primitives
+import SystemIO
+import Workloads
+
+final class ProgramServer {
+    private let server: QueryServer
+    private let terminal: PseudoTerminal?
+    private var process: pid_t = 0
+    private var input: Int32 = -1
+    private var outputs: [(descriptor: Int32, frame: ProgramFrame)] = []
+    /// An empty one ends the input.
+    private var waiting: [ArraySlice<UInt8>] = []
+
+    init(_ query: HostQuery, _ server: QueryServer) throws {
+        guard let workload = query.name, let instance = query.details["instance"].text,
+            let order = query.details["order"].text.flatMap({ [UInt8](hex: $0) }).flatMap({
+                try? ProgramOrder(canonical: $0)
+            })
+        else { throw HostMessage.unexpected }
+        // An id has to be one of that workload's instances.
+        let isOfWorkload =
+            try InstanceName(instance).workload == workload
+            || query.kind == .exec
+                && Instance.named(instance, in: server.paths).allSatisfy { $0.workload == workload }
+        guard workload.contains("/"), server.covers(workload), isOfWorkload else {
+            throw server.refusal(of: workload)
+        }
+        self.server = server
+        terminal = order.hasTerminal ? try PseudoTerminal(owner: geteuid()) : nil
+        terminal?.resize(
+            to: winsize(
+                ws_row: UInt16(clamping: query.details["rows"].integer ?? 0),
+                ws_col: UInt16(clamping: query.details["columns"].integer ?? 0), ws_xpixel: 0, ws_ypixel: 0))
+        // Arguments and variables may be secrets.
+        let program = order.words.first.map { String(decoding: $0, as: UTF8.self) } ?? "its own command"
+        AgentLog.write(
+            "\(server.link.peer.host) runs \(program) in \(workload) by mesh \(query.kind.rawValue)")
+        try start(query, order, in: instance)
+    }
+
+    private func start(_ query: HostQuery, _ order: ProgramOrder, in instance: String) throws {
+        var words = [try ProgramSearch.installed(), query.kind.rawValue, "--local"].map { Array($0.utf8) }
+        var variables: [[UInt8]] = []
+        if query.kind == .exec {
+            if query.details["interactive"].bool == true { words.append(Array("-i".utf8)) }
+            if order.hasTerminal { words.append(Array("-t".utf8)) }
+            if let folder = order.folder { words.append("--workdir=".utf8 + folder) }
+            if let program = order.program { words.append(Array("--program=\(program)".utf8)) }
+            // Not on the command line, which every user of this host can read.
+            let file = mesh_memory_file("variables")
+            guard file >= 0, writeAll(file, order.encoded()), fcntl(file, F_SETFD, 0) == 0 else {
+                throw Complaint("the request is too large", fix: "shorten the command")
+            }
+            variables = [Array("\(OrderedRun.orderVariable)=\(file)".utf8)]
+        } else {
+            variables = order.environment.filter { $0.starts(with: "TERM=".utf8) }
+        }
+        words += [Array(instance.utf8), Array("--".utf8)] + order.words
+        var streams = [Int32](repeating: terminal?.programs ?? -1, count: 3)
+        if let terminal {
+            (input, outputs) = (terminal.own, [(terminal.own, .output)])
+        } else {
+            let pipes = try (0..<3).map { _ in try ProgramStreams.pipe(owner: geteuid()) }
+            streams = [pipes[0].0, pipes[1].1, pipes[2].1]
+            (input, outputs) = (pipes[0].1, [(pipes[1].0, .output), (pipes[2].0, .error)])
+            for own in [input] + outputs.map(\.descriptor) { _ = fcntl(own, F_SETFL, O_NONBLOCK) }
+        }
+        process = mesh_fork()
+        guard process >= 0 else {
+            throw Complaint("no process can be started: \(errorText(errno))", fix: "see mesh check there")
+        }
+        if process == 0 { execute(words, variables, streams) }
+        signal(SIGPIPE, SIG_IGN)
+        for stream in Set(streams) { close(stream) }
+    }
+
+    private func execute(_ words: [[UInt8]], _ variables: [[UInt8]], _ streams: [Int32]) -> Never {
+        func copy(_ bytes: [UInt8]) -> UnsafeMutablePointer<CChar>? {
+            strdup((bytes + [0]).map { CChar(bitPattern: $0) })
+        }
+        mesh_set_parent_death_signal(SIGHUP)
+        setsid()
+        if terminal != nil { _ = ioctl(streams[0], UInt(TIOCSCTTY), 0) }
+        for (place, stream) in streams.enumerated() { dup2(stream, Int32(place)) }
+        for variable in variables { if let text = copy(variable) { putenv(text) } }
+        let arguments = CStrings(copies: words.map(copy))
+        execv(arguments.pointers[0]!, arguments.pointers)
+        _exit(OrderedRun.ownFailure)
+    }
+
+    func run() throws {
+        let ending = mesh_pidfd_open(process)
+        do {
+            while try !step(ending) { try server.checkKey() }
+        } catch {
+            kill(process, SIGHUP)
+            var polled = pollfd(fd: ending, events: Int16(POLLIN), revents: 0)
+            if poll(&polled, 1, 5_000) == 0 { kill(process, SIGKILL) }
+            throw error
+        }
+        let status = ProgramStart.wait(for: process)
+        for index in outputs.indices { while try pass(index) {} }
+        try server.send(ProgramFrame.end.with(numbers: [UInt16(truncatingIfNeeded: status)]))
+        // Input that is still on its way would reset the connection before the end is read.
+        server.link.stream.setTimeout(seconds: HostLink.silenceSeconds)
+        while (try? server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) != nil {}
+        _exit(0)
+    }
+
+    /// - Returns: whether the program has ended.
+    private func step(_ ending: Int32) throws -> Bool {
+        var polled = ([ending, server.link.stream.descriptor] + outputs.map(\.descriptor)).map {
+            pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
+        }
+        polled.append(pollfd(fd: waiting.isEmpty ? -1 : input, events: Int16(POLLOUT), revents: 0))
+        poll(&polled, nfds_t(polled.count), 1_000)
+        if polled[1].revents != 0 { try take(try server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) }
+        try feed()
+        for index in outputs.indices where polled[2 + index].revents != 0 { try pass(index) }
+        return polled[0].revents != 0
+    }
+
+    private func take(_ message: [UInt8]) throws {
+        guard case .bytes(let frame) = try HostMessage(canonical: message),
+            waiting.count <= ProgramFrame.window
+        else {
+            throw HostMessage.unexpected
+        }
+        let (first, second) = (ProgramFrame.number(0, in: frame), ProgramFrame.number(1, in: frame))
+        switch frame.first.flatMap(ProgramFrame.init) {
+        case .input?: waiting.append(frame.dropFirst())
+        case .signal?: kill(process, Int32(first))
+        case .size?: terminal?.resize(to: winsize(ws_row: first, ws_col: second, ws_xpixel: 0, ws_ypixel: 0))
+        default: break
+        }
+    }
+
+    private func feed() throws {
+        while let bytes = waiting.first {
+            let count = bytes.withUnsafeBytes { write(input, $0.baseAddress, $0.count) }
+            if count < 0, errno == EAGAIN || errno == EINTR { return }
+            guard count > 0 else {
+                // The end, or nobody reads: the caller gets no more credit.
+                if terminal == nil, input >= 0 { close(input) }
+                (input, waiting) = (-1, [])
+                return
+            }
+            waiting[0] = bytes.dropFirst(count)
+            guard waiting[0].isEmpty else { return }
+            waiting.removeFirst()
+            try server.send([ProgramFrame.taken.rawValue])
+        }
+    }
+
+    /// - Returns: whether there was something.
+    @discardableResult
+    private func pass(_ index: Int) throws -> Bool {
+        var buffer = [UInt8](repeating: 0, count: 56 << 10)
+        let count = read(outputs[index].descriptor, &buffer, buffer.count)
+        if count == 0 || count < 0 && errno != EAGAIN && errno != EINTR { outputs[index].descriptor = -1 }
+        if count > 0 { try server.send(outputs[index].frame.with(buffer[..<count])) }
+        return count > 0
+    }
+}

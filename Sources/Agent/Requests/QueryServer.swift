@@ -1,0 +1,73 @@
+// Answers another host's query, about the names that its operator's key covers, and for as long as that key is valid.
+
+import Glibc
+import HostClient
+import HostSupport
+import Inspection
+import Workloads
+
+final class QueryServer {
+    let link: HostLink
+    let paths: MeshPaths
+    private var checkedAt = monotonicMilliseconds()
+
+    init(_ link: HostLink, _ paths: MeshPaths) { (self.link, self.paths) = (link, paths) }
+
+    func serve(_ query: HostQuery) throws {
+        guard !link.peer.operates.isEmpty else { throw refusal() }
+        // The caller may be a pager. A lost caller's connection is reset by the sidecar.
+        link.stream.setTimeout(seconds: 0)
+        link.stopWatchingPeer()
+        let reports = HostReports(paths: paths, covers: covers)
+        switch query.kind {
+        case .flows, .endedFlows, .refusals, .edges, .status, .ends: try send(try reports.answer(query).bytes)
+        case .logs:
+            try HostLogs(try LogSelection(query.details), paths, covers: covers).serve(
+                send: send, pause: pause)
+        case .watch:
+            var watch = FlowWatch(paths: paths, workload: query.name, covers: covers)
+            while true {
+                try send(JSON.list(watch.records()).bytes)
+                try pause(milliseconds: 200)
+            }
+        case .top:
+            var watch = TopWatch(paths: paths, workload: query.name, covers: covers)
+            while true {
+                try send(try watch.report().bytes)
+                guard let interval = query.details["milliseconds"].integer else { break }
+                try pause(milliseconds: min(max(interval, 200), 3_600_000))
+            }
+        case .exec, .run: try ProgramServer(query, self).run()
+        case .upgrade: try upgrade(query)
+        }
+        try link.send(.done)
+    }
+
+    func covers(_ workload: String) -> Bool { link.peer.mayOperate([workload]) }
+
+    func refusal(of workload: String? = nil) -> Complaint {
+        Complaint(
+            "\(link.peer.host) has no valid operator's key\(workload.map { " for \($0)" } ?? "")",
+            fix: "type this on a host that operates the domain (mesh hosts)")
+    }
+
+    func send(_ bytes: [UInt8]) throws {
+        try checkKey()
+        try link.send(.bytes(bytes))
+    }
+
+    /// Throws once the caller's key is revoked, or has ended.
+    func checkKey() throws {
+        guard monotonicMilliseconds() - checkedAt >= 1_000 else { return }
+        let before = link.peer.operates
+        try link.checkPeer(paths)
+        guard link.peer.operates == before else { throw refusal() }
+        checkedAt = monotonicMilliseconds()
+    }
+
+    /// Ends the process where the caller has hung up.
+    func pause(milliseconds: Int) throws {
+        var polled = pollfd(fd: link.stream.descriptor, events: Int16(POLLIN), revents: 0)
+        if poll(&polled, 1, Int32(clamping: milliseconds)) > 0 { _exit(0) }
+    }
+}

@@ -1,0 +1,217 @@
+// Answers another host's requests about volumes. Each is judged by this host's own orders, and by the caller's certificates.
+
+import ConfigFiles
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import Sites
+import Volumes
+import Workloads
+
+struct VolumeRequests {
+    private let link: HostLink
+    private let paths: MeshPaths
+    private let own: HostPeer
+    private let hosts: DomainHosts
+    /// To the host that a move goes to, kept from the first pass for the last one.
+    private var target: HostLink?
+    /// See `MoveStop`.
+    private var resumptions: [[UInt8]] = []
+
+    static func serve(_ connection: Int32, _ paths: MeshPaths) throws {
+        let link = try HostLink(connection, isCaller: false, paths)
+        var requests: VolumeRequests?
+        link.stream.setTimeout(seconds: HostLink.workSeconds)
+        defer { requests?.resume() }
+        while let bytes = try? link.receive(atMost: HostMessage.bytesMaximum) {
+            do {
+                if case .query(let query) = try HostMessage(canonical: bytes) {
+                    return try QueryServer(link, paths).serve(try HostQuery(query))
+                }
+                var current = try requests ?? VolumeRequests(link, paths)
+                defer { requests = current }
+                try link.send(try current.answer(try HostMessage(canonical: bytes)))
+                link.stream.setTimeout(seconds: HostLink.workSeconds)
+            } catch {
+                requests?.resume()
+                try link.send(.refused(what: Complaint(error).what, fix: Complaint(error).fix))
+                // The caller may still be sending blocks, and reads the reason after the last one.
+                link.stream.setTimeout(seconds: HostLink.silenceSeconds)
+                while (try? link.receive(atMost: SnapshotIndex.blockBytes)) != nil {}
+                return
+            }
+        }
+    }
+
+    private init(_ link: HostLink, _ paths: MeshPaths) throws {
+        guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths) else {
+            throw Complaint("it doesn't hear the other hosts yet", fix: "try again")
+        }
+        (self.link, self.paths, self.own, self.hosts) = (link, paths, own, hosts)
+    }
+
+    private mutating func resume() {
+        MoveStop.resume(by: resumptions, hosts)
+        resumptions = []
+    }
+
+    private mutating func answer(_ request: HostMessage) throws -> HostMessage {
+        switch request {
+        case .offer(let record, let digest, let processor): try take(record, digest, processor)
+        case .renew(let volume, let host, let isLast): return try renew(try operated(volume), host, isLast)
+        case .prepare(let volume): try prepare(try operated(volume))
+        case .adopt(let volume, let time, let isLoss): try adopt(try operated(volume), time, isLoss)
+        case .hold(let volume, let orders):
+            _ = try operated(volume)
+            resumptions = orders
+        case .drop(let volume): try drop(volume)
+        case .log(let volume): try HeldLog.receive(volume, over: link, paths)
+        case .key(let volume):
+            return try BackupKey.answer(to: link.peer, for: try hosts.group(withVolume: volume), paths)
+        case .repository(let volume, let id): try HeldRepository.serve(volume, keyID: id, over: link, hosts)
+        case .sites(let bytes): return try SiteExchange.answer(bytes, from: link.peer, paths)
+        case .query, .bytes, .done, .more, .blocks, .renewed, .refused: throw HostMessage.unexpected
+        }
+        return .done
+    }
+
+    private func operated(_ volume: String) throws -> VolumeGroup {
+        let group = try hosts.group(withVolume: volume)
+        guard link.peer.mayOperate(group.workloads) || link.peer.host == own.host else {
+            throw Complaint(
+                "\(link.peer.host) has no operator's key for \(group.title)",
+                fix: "type this on a host that operates the domain (mesh hosts)")
+        }
+        return group
+    }
+
+    private func refuseUninvited(_ group: VolumeGroup) throws {
+        guard own.mayRun(group.workloads) else {
+            throw Complaint("it wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
+        }
+    }
+
+    // MARK: The holder of a copy
+
+    private func take(_ record: VolumeRecord, _ digest: [UInt8], _ processor: String) throws {
+        var record = record
+        record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecords.clock
+        let group = try hosts.group(withVolume: record.volumes.first ?? "")
+        let peer: HostPeer = link.peer
+        // A former home that hasn't heard of its successor must not overwrite the successor's copies.
+        guard group.home == peer.host, record.source == peer.host, peer.mayRun(group.workloads),
+            record.volumes.allSatisfy(group.volumes.contains), record.workloads == group.workloads
+        else {
+            throw Complaint("its order has \(group.title) on \(group.home)", fix: "see mesh ps --wide there")
+        }
+        try refuseUninvited(group)
+        guard processor == CopySender.processor else {
+            throw Complaint(
+                "its processor is \(CopySender.processor), and the data was written on \(processor)",
+                fix: "add a host of the same kind")
+        }
+        let records = VolumeRecords(paths: paths)
+        if let newer = records.copies(of: record.volumes).first, newer.epoch > record.epoch {
+            throw Complaint(
+                "it has a copy of newer data, from \(newer.source)",
+                fix: "if that isn't needed, remove it there: mesh volume remove \(newer.volumes[0])")
+        }
+        do {
+            let copy = try HeldCopy(of: record.volumes, paths)
+            if try !copy.has(digest) {
+                try link.send(.more)
+                link.stream.setTimeout(seconds: 3 * HostLink.silenceSeconds)
+                try copy.update(to: try link.receive(atMost: HostMessage.bytesMaximum)) {
+                    try link.send(.blocks($0))
+                } next: {
+                    try link.receive(atMost: SnapshotIndex.blockBytes)
+                }
+            }
+            try copy.publish(record)
+        }
+        // From the time when the service had other volumes.
+        for older in records.copies(of: record.volumes) where older.volumes != record.volumes {
+            let isReplaced = try older.volumes.allSatisfy { volume in
+                try record.volumes.contains(volume)
+                    || !hosts.groups().contains { $0.volumes.contains(volume) }
+                    || records.copies(of: [volume]).first != older
+            }
+            if isReplaced { try HeldCopy(of: older.volumes, paths).remove(older) }
+        }
+    }
+
+    private func prepare(_ group: VolumeGroup) throws {
+        try refuseUninvited(group)
+        for member in group.members {
+            let described = member.spec.paths.filter { !$0.hasPrefix("/") }
+            let failure =
+                described.isEmpty ? "" : DeviceCatalog(paths.deviceFolders).edits(of: described).failure
+            guard failure.isEmpty else { throw Complaint(failure, fix: "\(member.spec.workload) needs it") }
+            if let path = member.spec.paths.first(where: { $0.hasPrefix("/") && FileStatus($0) == nil }) {
+                throw Complaint(
+                    "\(path) isn't there, which \(member.spec.workload) mounts",
+                    fix: "copy it there: mesh moves named volumes alone")
+            }
+            try StandbyImages.fetch(for: member.spec, paths)
+        }
+    }
+
+    private func adopt(_ group: VolumeGroup, _ time: UInt64, _ isLoss: Bool) throws {
+        try refuseUninvited(group)
+        let records = VolumeRecords(paths: paths)
+        guard let record = records.copies(of: group.volumes).first, record.time >= time else {
+            throw Complaint(
+                "it no longer has that copy of \(group.title)'s data", fix: "see mesh volume list")
+        }
+        try HeldCopy(of: record.volumes, paths).adopt(record, only: group.volumes)
+        let note = record.takeover(at: VolumeRecords.clock)
+        for volume in record.volumes where isLoss && group.volumes.contains(volume) {
+            try? records.update(volume) { $0.takeover = note }
+        }
+    }
+
+    private func drop(_ volume: String) throws {
+        let peer: HostPeer = link.peer
+        let home = (try? hosts.group(withVolume: volume))?.home
+        for record in VolumeRecords(paths: paths).copies(of: [volume]) {
+            guard
+                peer.mayOperate(record.workloads)
+                    || peer.mayRun(record.workloads) && peer.host == home ?? record.source
+            else {
+                throw Complaint(
+                    "its copy of \(volume) isn't \(peer.host)'s",
+                    fix: "remove it there: mesh volume remove \(volume)")
+            }
+            try HeldCopy(of: record.volumes, paths).remove(record)
+        }
+    }
+
+    // MARK: The home
+
+    private mutating func renew(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
+        guard group.home == own.host else {
+            throw Complaint("its order has \(group.title) on \(group.home)", fix: "try again")
+        }
+        guard !host.isEmpty else {
+            return try CopySender.renew(group, among: try hosts.all(), tries: 5, paths)
+        }
+        if isLast, !VolumeWriters(of: group.volumes, in: paths).launches.isEmpty {
+            throw Complaint(
+                "a program there still writes to the volume", fix: "see mesh status there, and end it")
+        }
+        let paths = paths
+        let link =
+            try target.flatMap { $0.peer.host == host ? $0 : nil }
+            ?? Complaint.at(host) { try HostLink(to: host, paths) }
+        target = link
+        let sender = try CopySender(group, tries: 5, paths)
+        try Complaint.at(host) { try sender.send(over: link) }
+        if isLast {
+            try KeyFiles.replace(CopySender.receipt(group, paths), sender.receipt(from: host))
+            resumptions = []
+        }
+        return sender.answer([host])
+    }
+}

@@ -1,0 +1,169 @@
+// The folder of this host's executables, and the processes that run them, compared with a release.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Inspection
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+struct Installation {
+    let paths: MeshPaths
+    let folder = ProgramSearch.ownFolder
+    /// The digests that files and processes are to have.
+    var wanted: [ReleaseFile: String]
+    let digests = FileDigests()
+
+    init(_ paths: MeshPaths, for wanted: [ReleaseFile: String]) {
+        (self.paths, self.wanted) = (paths, wanted)
+    }
+
+    // MARK: Files
+
+    var outdatedFiles: [ReleaseFile] {
+        ReleaseFile.executables.filter { digests.of($0.path(in: folder)) != wanted[$0] }
+    }
+
+    var isWritable: Bool { access(folder, W_OK) == 0 }
+
+    /// The files that have to come.
+    func neededFiles() throws(Complaint) -> [ReleaseFile] {
+        let outdated = outdatedFiles
+        guard !outdated.isEmpty else { return [] }
+        guard isWritable else {
+            throw Complaint(
+                "\(folder) holds another release, and this user can't write there",
+                fix: "have root install the new one there, and repeat this command")
+        }
+        let owner = try? ToolRun.run(["dpkg", "--search", ReleaseFile.launcher.path(in: folder)])
+        guard owner?.hasSucceeded == true else { return outdated }
+        guard wanted[.package] != nil else {
+            throw Complaint(
+                "\(folder) holds another release, which belongs to a package",
+                fix: "name the new package: mesh upgrade ./mesh_VERSION.deb")
+        }
+        return [.package]
+    }
+
+    // MARK: Processes
+
+    /// The folder of a process's executable; nil where this user may not see it.
+    static func folder(of process: pid_t) -> String? {
+        ProgramSearch.folder(ofLink: "/proc/\(process)/exe")
+    }
+
+    func isOutdated(_ process: pid_t, _ file: ReleaseFile) -> Bool {
+        if let digest = digests.of("/proc/\(process)/exe") { return digest != wanted[file] }
+        // A node hides its executable from its own user.
+        var status = stat()
+        guard stat(file.path(in: folder), &status) == 0, let age = Installation.age(of: process) else {
+            return false
+        }
+        let now = Int(WallTime.current().milliseconds)
+        return outdatedFiles.contains(file) || now - age < status.st_ctim.milliseconds
+    }
+
+    /// In milliseconds.
+    private static func age(of process: pid_t) -> Int? {
+        let status = (try? FileContent.read("/proc/\(process)/stat", atMost: 4_096)) ?? []
+        let fields =
+            status.split(separator: UInt8(ascii: ")")).last?.split(separator: UInt8(ascii: " ")) ?? []
+        guard fields.count > 19, let ticks = Int(String(decoding: fields[19], as: UTF8.self)) else {
+            return nil
+        }
+        let now = Int(MonotonicTime.current().nanoseconds / 1_000_000)
+        return now - ticks * 1_000 / sysconf(Int32(_SC_CLK_TCK))
+    }
+
+    /// The node or the runner; nil where none of this installation runs that this user may restart.
+    func process(of file: ReleaseFile) -> pid_t? {
+        guard file != .node || paths.domain == paths.state || geteuid() == 0,
+            let connection = try? FrameConnection(
+                file == .node ? paths.topicsSocket : paths.runnerSocket, of: file.rawValue,
+                frameBytesMaximum: 0),
+            let process = connection.peer
+        else { return nil }
+        return Installation.folder(of: process) ?? folder == folder ? process : nil
+    }
+
+    /// The sidecars that run another release, and why some others stay as they are.
+    func survey() throws -> Survey {
+        var survey = Survey()
+        let instances = try AdminClient.$patience.withValue(RunningSidecar.patience) {
+            try Instance.all(in: paths)
+        }
+        let domain = DomainHosts.running(paths)
+        let own = ImageHost.ownName(paths)
+        let others = ((try? domain?.all()) ?? []).filter { $0.isAlive && $0.hostStatus.host != own }
+        let elsewhere = Set(
+            others.flatMap { $0.hostStatus.claims.filter { $0.value.standing == .ready }.keys }
+                .map(\.workload.description))
+        for instance in instances where instance.workload != HostSocket.caller {
+            let name = "\(instance.workload) (\(instance.label))"
+            guard let process = instance.report["sidecar_pid"].integer.flatMap(pid_t.init(exactly:)),
+                let home = Installation.folder(of: process)
+            else {
+                if case .failure = instance.status {
+                    survey.notes.append("\(name) doesn't answer, and stays")
+                }
+                continue
+            }
+            guard isOutdated(process, .sidecar) else { continue }
+            if home != folder {
+                survey.notes.append("\(name) stays, since it runs from \(home); upgrade with the mesh there")
+            } else if HostSocket.isCarrier(instance.workload)
+                || instance.workload == WorkloadName.domainStore.description
+            {
+                survey.needsNewRunner = true
+            } else {
+                let hasOthers =
+                    elsewhere.contains(instance.workload)
+                    || instances.count { $0.workload == instance.workload && $0.isReady } > 1
+                survey.sidecars.append(RunningSidecar(instance, process: process, hasOthers: hasOthers))
+            }
+        }
+        survey.sidecars.sort { ($0.rank, $0.name) < ($1.rank, $1.name) }
+        survey.needsNewNode = process(of: .node).map { isOutdated($0, .node) } ?? false
+        survey.needsNewRunner =
+            process(of: .runner).map { survey.needsNewRunner || isOutdated($0, .runner) } ?? false
+        return survey
+    }
+
+    struct Survey {
+        /// In the order of their replacement.
+        var sidecars: [RunningSidecar] = []
+        var needsNewNode = false
+        /// Its own workloads begin anew with it.
+        var needsNewRunner = false
+        var notes: [String] = []
+
+        var isCurrent: Bool { sidecars.isEmpty && !needsNewNode && !needsNewRunner }
+    }
+
+    // MARK: The plan
+
+    func plan(_ waitSeconds: Int) throws -> JSON {
+        let (files, survey) = (try neededFiles(), try survey())
+        let isCurrent = files.isEmpty && survey.isCurrent
+        var lines: [String] = isCurrent ? ["nothing is to be replaced"] : []
+        if !files.isEmpty {
+            let names = files == [.package] ? "the package" : files.map(\.rawValue).joined(separator: ", ")
+            lines.append("installs \(names) in \(folder)")
+        }
+        if !isCurrent, !isWritable { lines.append("can't go back, since this user can't write to \(folder)") }
+        if survey.needsNewNode { lines.append("mesh-node restarts") }
+        lines += survey.sidecars.map { "\($0.name): \($0.forecast(waitSeconds))" }
+        if survey.needsNewRunner { lines.append("mesh-runner restarts") }
+        return .object([
+            "current": .bool(isCurrent), "files": .list(files.map { .text($0.rawValue) }),
+            "lines": .list((lines + survey.notes).map(JSON.text)), "stays": .number(survey.notes.count),
+        ])
+    }
+}
+
+extension timespec {
+    fileprivate var milliseconds: Int { tv_sec * 1_000 + tv_nsec / 1_000_000 }
+}

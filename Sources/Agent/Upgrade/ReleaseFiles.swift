@@ -1,0 +1,197 @@
+// The files of a release: their digests, and how they are read and written.
+
+import CLinuxShims
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Primitives
+import SystemIO
+import Workloads
+
+package enum ReleaseFile: String, CaseIterable {
+    case sidecar = "mesh-sidecar"
+    case node = "mesh-node"
+    case runner = "mesh-runner"
+    case launcher = "mesh-launch"
+    case command = "mesh"
+    case package = "mesh.deb"
+
+    static let executables = allCases.filter { $0 != .package }
+    static let bytesMaximum = 1 << 30
+
+    func path(in folder: String) -> String { folder + "/" + rawValue }
+
+    /// Writes it beside its place, to which `commit` moves it.
+    ///
+    /// - Parameter next: gives its content in pieces, and an empty one at the end.
+    func prepare(in folder: String, digest: String?, _ next: () throws -> [UInt8]) throws {
+        let fresh = fresh(in: folder)
+        unlink(fresh)
+        let file = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o700)
+        guard file >= 0 else { throw unwritten(in: folder) }
+        defer { close(file) }
+        var (hash, count) = (SHA256.Incremental(), 0)
+        do {
+            while case let piece = try next(), !piece.isEmpty {
+                count += piece.count
+                guard count <= ReleaseFile.bytesMaximum else {
+                    throw Complaint("\(rawValue) has more than 1 GiB", fix: "name a release of mesh")
+                }
+                hash.update(piece)
+                guard writeAll(file, piece) else { throw unwritten(in: folder) }
+            }
+            guard fchmod(file, 0o755) == 0, fsync(file) == 0 else { throw unwritten(in: folder) }
+            let found = hash.finalize().hex
+            guard digest ?? found == found else {
+                throw Complaint("\(rawValue) has changed during the upgrade", fix: "try again")
+            }
+        } catch {
+            unlink(fresh)
+            throw error
+        }
+    }
+
+    func commit(in folder: String) throws(Complaint) {
+        guard Durable.rename(fresh(in: folder), to: path(in: folder)) else { throw unwritten(in: folder) }
+    }
+
+    /// No file takes its place before all are written, so a full disk changes nothing.
+    static func copy(
+        _ sources: [ReleaseFile: String], to folder: String, digests: [ReleaseFile: String] = [:]
+    )
+        throws
+    {
+        defer { for file in sources.keys { unlink(file.fresh(in: folder)) } }
+        for (file, path) in sources {
+            let source = try HeldFile(path)
+            try file.prepare(in: folder, digest: digests[file], source.pieces())
+        }
+        for file in allCases where sources[file] != nil { try file.commit(in: folder) }
+    }
+
+    static func removeAll(in folder: String) {
+        for name in entries(of: folder) { unlink(folder + "/" + name) }
+    }
+
+    private func fresh(in folder: String) -> String { "\(folder)/.\(rawValue).new" }
+
+    private func unwritten(in folder: String) -> Complaint {
+        Complaint(
+            "\(path(in: folder)) can't be written: \(errorText(errno))",
+            fix: "check that directory's room and permissions")
+    }
+}
+
+/// A file whose content stays at hand when another takes its name.
+package final class HeldFile {
+    private let descriptor: Int32
+    private let path: String
+
+    init(_ path: String) throws(Complaint) {
+        let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
+        var status = stat()
+        guard descriptor >= 0, fstat(descriptor, &status) == 0, status.st_mode & S_IFMT == S_IFREG else {
+            let reason = descriptor < 0 ? errorText(errno) : "it is no plain file"
+            if descriptor >= 0 { close(descriptor) }
+            throw Complaint("\(path) can't be read: \(reason)", fix: "check its name and permissions")
+        }
+        (self.descriptor, self.path) = (descriptor, path)
+    }
+
+    deinit { close(descriptor) }
+
+    /// From its beginning, with an empty one at the end.
+    func pieces() -> () throws -> [UInt8] {
+        var offset: off_t = 0
+        return { [self] in
+            let piece = try [UInt8](unsafeUninitializedCapacity: 1 << 18) { buffer, filled in
+                let count = pread(descriptor, buffer.baseAddress, buffer.count, offset)
+                guard count >= 0 else {
+                    throw Complaint("\(path) can't be read: \(errorText(errno))", fix: "check its disk")
+                }
+                filled = count
+            }
+            offset += off_t(piece.count)
+            return piece
+        }
+    }
+
+    package var digest: String { HostCall.hash(of: descriptor) }
+}
+
+/// Hashes each file once, however many processes run it.
+final class FileDigests {
+    private var known: [[Int]: String] = [:]
+
+    /// Nil where it can't be read.
+    func of(_ path: String) -> String? {
+        var status = stat()
+        guard stat(path, &status) == 0 else { return nil }
+        let key = [
+            Int(truncatingIfNeeded: status.st_dev), Int(truncatingIfNeeded: status.st_ino),
+            status.st_mtim.tv_sec, status.st_mtim.tv_nsec,
+        ]
+        if known[key] == nil { known[key] = (try? HeldFile(path))?.digest }
+        return known[key]
+    }
+}
+
+/// The release that `mesh upgrade` was given.
+package struct ReleaseSource {
+    package private(set) var files: [ReleaseFile: HeldFile] = [:]
+
+    /// - Parameter path: a Debian package, an unpacked archive, or the folder of the executables.
+    package init(_ path: String, _ paths: MeshPaths) throws {
+        guard FileStatus(path)?.isFolder != true else {
+            try openExecutables(below: path, of: path)
+            return
+        }
+        files[.package] = try HeldFile(path)
+        let folder = "\(paths.upgradeFolder)/unpacked-\(getpid())"
+        try KeyFiles.makeFolder(folder)
+        defer { _ = try? ToolRun.run(["rm", "-rf", "--", folder]) }
+        let unpacked = try? ToolRun.run(["dpkg-deb", "--extract", "--", path, folder])
+        guard unpacked?.hasSucceeded == true else {
+            throw Complaint(
+                "\(path) can't be unpacked: \(unpacked?.lastComplaint ?? "dpkg-deb isn't installed")",
+                fix: "name mesh's Debian package, or the directory of an unpacked archive")
+        }
+        try openExecutables(below: folder, of: path)
+    }
+
+    private mutating func openExecutables(below top: String, of given: String) throws(Complaint) {
+        let folder = ["", "/bin", "/usr/bin", "/.build/release"].map { top + $0 }.first { folder in
+            ReleaseFile.executables.allSatisfy { FileStatus($0.path(in: folder))?.isFolder == false }
+        }
+        guard let folder else {
+            let names = ReleaseFile.executables.map(\.rawValue).sorted().joined(separator: ", ")
+            throw Complaint("\(given) holds no release of mesh", fix: "name a directory with all of \(names)")
+        }
+        for file in ReleaseFile.executables { files[file] = try HeldFile(file.path(in: folder)) }
+    }
+
+    /// The pieces of these files, one file after another.
+    package func pieces(of wanted: [ReleaseFile]) -> () throws -> [UInt8] {
+        var readers = wanted.compactMap { files[$0]?.pieces() }[...]
+        return {
+            let piece = try readers.first?() ?? []
+            if piece.isEmpty { readers = readers.dropFirst() }
+            return piece
+        }
+    }
+}
+
+extension MeshPaths {
+    var upgradeFolder: String { state + "/upgrade" }
+    /// Files that have come, until they are installed.
+    var nextReleaseFolder: String { upgradeFolder + "/next" }
+    var formerReleaseFolder: String { upgradeFolder + "/former" }
+}
+
+extension ToolRun {
+    var lastComplaint: String {
+        complaints.split(separator: "\n").last.map(String.init) ?? "it ended with wait status \(status)"
+    }
+}

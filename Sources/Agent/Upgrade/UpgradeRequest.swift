@@ -1,0 +1,78 @@
+// A step of an upgrade that one host is asked for, in the same form on this host and on others.
+
+import HostClient
+import HostSupport
+
+package struct UpgradeRequest: Equatable {
+    package enum Step: String {
+        /// Says which files the host needs, and what will be felt.
+        case plan
+        /// Takes `files`, whose pieces follow.
+        case receive
+        /// Starts `HostUpgrade`.
+        case start
+        /// Sends its reports, from the one with the number `skip` on.
+        case follow
+    }
+
+    package static let secondsRange = 0...3_600
+
+    package var step = Step.plan
+    /// Of one start.
+    package var id = ""
+    /// SHA-256, for each executable and perhaps the package.
+    package var digests: [ReleaseFile: String]
+    package var waitSeconds: Int
+    package var readySeconds: Int
+    package var files: [ReleaseFile] = []
+    /// Leaders of strong states are replaced, too.
+    package var takesLeaders = false
+    package var skip = 0
+
+    package init(
+        step: UpgradeRequest.Step = Step.plan, id: String = "", digests: [ReleaseFile: String],
+        waitSeconds: Int, readySeconds: Int, files: [ReleaseFile] = [], takesLeaders: Bool = false,
+        skip: Int = 0
+    ) {
+        self.step = step
+        self.id = id
+        self.digests = digests
+        self.waitSeconds = waitSeconds
+        self.readySeconds = readySeconds
+        self.files = files
+        self.takesLeaders = takesLeaders
+        self.skip = skip
+    }
+
+    package func asking(_ step: Step) -> UpgradeRequest {
+        var request = self
+        request.step = step
+        return request
+    }
+
+    package var json: JSON {
+        .object([
+            "step": .text(step.rawValue), "id": .text(id),
+            "digests": .list(ReleaseFile.allCases.map { digests[$0].map(JSON.text) ?? .null }),
+            "wait": .number(waitSeconds), "ready": .number(readySeconds),
+            "files": .list(files.map { .text($0.rawValue) }), "leaders": .bool(takesLeaders),
+            "skip": .number(skip),
+        ])
+    }
+}
+
+extension UpgradeRequest {
+    init(_ json: JSON) throws(Complaint) {
+        var digests: [ReleaseFile: String] = [:]
+        for (file, digest) in zip(ReleaseFile.allCases, json["digests"].list) { digests[file] = digest.text }
+        let files = json["files"].list.compactMap { $0.text.flatMap(ReleaseFile.init) }
+        guard let step = json["step"].text.flatMap(Step.init), let wait = json["wait"].integer,
+            let ready = json["ready"].integer,
+            [wait, ready].allSatisfy(UpgradeRequest.secondsRange.contains),
+            (ReleaseFile.executables + files).allSatisfy({ digests[$0]?.utf8.count == 64 })
+        else { throw HostMessage.unexpected }
+        self.init(
+            step: step, id: json["id"].text ?? "", digests: digests, waitSeconds: wait, readySeconds: ready,
+            files: files, takesLeaders: json["leaders"].bool == true, skip: max(0, json["skip"].integer ?? 0))
+    }
+}

@@ -1,0 +1,119 @@
+// Answers the steps of an upgrade on this host.
+//
+// The work itself is done by a process in a session of its own, since an upgrade ends the connection that has asked for it.
+// That process holds a lock, and appends its reports to a file, from which a later connection goes on.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import SystemIO
+import Workloads
+
+package struct UpgradeService {
+    package let paths: MeshPaths
+
+    package init(paths: MeshPaths) {
+        self.paths = paths
+    }
+
+    private var lockFile: String { paths.runtime + "/upgrade.lock" }
+    private var reportsFile: String { paths.runtime + "/upgrade.reports" }
+
+    package func answer(_ request: UpgradeRequest, pieces: () throws -> [UInt8], send: (JSON) throws -> Void)
+        throws
+    {
+        switch request.step {
+        case .plan: try send(try Installation(paths, for: request.digests).plan(request.waitSeconds))
+        case .receive:
+            let lock = try lock()
+            defer { close(lock) }
+            try KeyFiles.makeFolder(paths.nextReleaseFolder)
+            ReleaseFile.removeAll(in: paths.nextReleaseFolder)
+            for file in request.files {
+                try file.prepare(in: paths.nextReleaseFolder, digest: request.digests[file], pieces)
+                try file.commit(in: paths.nextReleaseFolder)
+            }
+        case .start: try start(request)
+        case .follow: try follow(request, send)
+        }
+    }
+
+    private func lock() throws(Complaint) -> Int32 {
+        try KeyFiles.makeFolder(paths.runtime)
+        let lock = try create(lockFile)
+        // The last one may have reported its end a moment ago.
+        for _ in 0..<200 {
+            if flock(lock, LOCK_EX | LOCK_NB) == 0 { return lock }
+            usleep(10_000)
+        }
+        close(lock)
+        throw Complaint("another upgrade is under way", fix: "try again once it has ended")
+    }
+
+    private func create(_ path: String) throws(Complaint) -> Int32 {
+        let file = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
+        guard file >= 0 else {
+            throw Complaint("\(path) can't be made: \(errorText(errno))", fix: "check that directory")
+        }
+        return file
+    }
+
+    private func start(_ request: UpgradeRequest) throws {
+        let lock = try lock()
+        defer { close(lock) }
+        unlink(reportsFile)
+        let reports = try create(reportsFile)
+        defer { close(reports) }
+        let program = ReleaseFile.command.path(in: ProgramSearch.ownFolder)
+        var start = ProgramStart(
+            [program, HostUpgrade.verb, request.json.description],
+            descriptors: [
+                .copy(lock, to: STDIN_FILENO), .copy(reports, to: STDOUT_FILENO), .null(STDERR_FILENO),
+            ])
+        (start.group, start.unblocksSignals) = (.ownSession, true)
+        setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
+        setenv("MESH_STATE_DIR", paths.state, 1)
+        guard start.run() != nil else {
+            throw Complaint("\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
+        }
+    }
+
+    private var isUnderWay: Bool {
+        let lock = open(lockFile, O_RDONLY | O_CLOEXEC)
+        defer { if lock >= 0 { close(lock) } }
+        return lock >= 0 && flock(lock, LOCK_SH | LOCK_NB) != 0
+    }
+
+    /// Until the last report. `null` says that the work goes on.
+    private func follow(_ request: UpgradeRequest, _ send: (JSON) throws -> Void) throws {
+        var (sent, sentAt) = (request.skip, monotonicMilliseconds())
+        while true {
+            let isOver = !isUnderWay
+            let reports = (FileBytes.read(reportsFile, limit: 16 << 20) ?? []).split(separator: 10)
+                .compactMap { JSON(parsing: Array($0)) }.filter { $0["id"].text == request.id }
+            for report in reports.dropFirst(sent) { try send(report) }
+            sent = max(sent, reports.count)
+            if reports.last?["end"].bool == true { return }
+            guard !isOver else {
+                return try send(
+                    HostUpgrade.failure(Complaint("the upgrade was interrupted", fix: "repeat this command")))
+            }
+            if monotonicMilliseconds() - sentAt > 1_000 {
+                try send(.null)
+                sentAt = monotonicMilliseconds()
+            }
+            usleep(50_000)
+        }
+    }
+}
+
+extension QueryServer {
+    /// New executables can do anything in this host's name, so the caller's key has to cover every name.
+    func upgrade(_ query: HostQuery) throws {
+        guard link.peer.operates.contains(.everything) else { throw refusal(of: "*/*") }
+        try UpgradeService(paths: paths).answer(
+            try UpgradeRequest(query.details), pieces: { try link.answerBytes(within: 60) },
+            send: { try send($0.bytes) })
+    }
+}

@@ -1,0 +1,365 @@
+// From a config file to a `WorkloadConfiguration`, or to everything that is wrong with it.
+
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+/// A configuration, and which keys its file names; the others have their defaults.
+package struct CompiledConfiguration {
+    @Boxed package private(set) var configuration: WorkloadConfiguration
+    package let keys: Set<String>
+    /// What can be used, and may not mean what its writer thinks.
+    package let notes: [ConfigurationProblem]
+    /// The line of each entry of egress.
+    package let egressLines: [Int]
+    /// That of the schedule.
+    package let scheduleLine: Int
+}
+
+package struct ConfigurationCompiler {
+    /// One's own trust domain, where it is known.
+    private let trustDomain: String?
+    private var namespace = "default"
+    private var named: Set<String> = []
+    private var problems: [ConfigurationProblem] = []
+    private var notes: [ConfigurationProblem] = []
+    /// The lines of each key's entries, for what `contradictions()` finds.
+    private var lines: [String: [Int]] = [:]
+
+    /// - Parameters:
+    ///   - bytes: the file's content.
+    ///   - file: its name, for the error's text.
+    ///   - trustDomain: one's own; without it, a name of three parts is refused.
+    package static func compile(
+        _ bytes: [UInt8], file: String, trustDomain: String? = nil
+    ) throws(ConfigurationFailure) -> CompiledConfiguration {
+        try SavedText.compile(bytes) { (bytes) throws(ConfigurationFailure) in
+            var compiler = ConfigurationCompiler(trustDomain: trustDomain)
+            let configuration = compiler.configuration(bytes)
+            guard let configuration, compiler.problems.isEmpty else {
+                let sorted = compiler.problems.sorted { $0.line < $1.line }
+                throw ConfigurationFailure(file: file, problems: Array(sorted.prefix(20)))
+            }
+            return CompiledConfiguration(
+                configuration: configuration, keys: compiler.named, notes: compiler.notes,
+                egressLines: compiler.lines["egress"] ?? [],
+                scheduleLine: compiler.lines["schedule"]?.first ?? 1)
+        }
+    }
+
+    private init(trustDomain: String?) { self.trustDomain = trustDomain }
+
+    private mutating func configuration(_ bytes: [UInt8]) -> WorkloadConfiguration? {
+        do throws(ConfigurationProblem) {
+            let root = try YAMLDocument.read(bytes)
+            guard case .mapping(let pairs) = root.content else {
+                throw ConfigurationProblem(
+                    line: root.line, "the file holds \(root.isNull ? "no value" : root.spelling)",
+                    fix: "begin with \"mesh: 1\", then a key a line")
+            }
+            return try configuration(pairs, line: root.line)
+        } catch {
+            problems.append(error)
+            return nil
+        }
+    }
+
+    private mutating func configuration(
+        _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
+    ) throws(ConfigurationProblem) -> WorkloadConfiguration? {
+        if ConfigurationKind(pairs) == .node {
+            throw ConfigurationProblem(
+                line: line, "the file is a node's, not a workload's, since it names no workload",
+                fix: "leave it to mesh-node, or add \"workload: NAME\" and take seeds out")
+        }
+        if let key = pairs.first(where: { $0.key.text == "alerts" })?.key {
+            throw ConfigurationProblem(
+                line: key.line, "alerts are the whole domain's, not a workload's",
+                fix: ConfigurationCompiler.alertsAdvice)
+        }
+        var values = try keyed(
+            pairs, known: ConfigurationKey.all.map(\.name), what: "a config file")
+        try ConfigurationCompiler.checkSchema(pairs.first, line: line)
+        named = Set(values.keys)
+        values["mesh"] = nil
+        if let value = values.removeValue(forKey: "namespace") {
+            read { () throws(ConfigurationProblem) in
+                let text = try ConfigurationCompiler.text(value, "namespace")
+                return try value.checked { () throws(ConfigurationError) in
+                    try ConfigurationGrammar.namespace(text)
+                }
+            }.map { namespace = $0 }
+        }
+        guard let named = values.removeValue(forKey: "workload") else {
+            problems.append(
+                ConfigurationProblem(line: line, "the workload has no name", fix: "add \"workload: NAME\""))
+            return nil
+        }
+        let own = namespace
+        let workload = read { () throws(ConfigurationProblem) in
+            let name = try ConfigurationCompiler.text(named, "workload")
+            return try named.checked { () throws(ConfigurationError) in
+                try ConfigurationGrammar.workload(namespace: own, name: name)
+            }
+        }
+        // A stand-in lets the other keys be judged in the same run.
+        guard let stand = workload ?? (try? WorkloadName(namespace: "default", name: "unnamed")) else {
+            return nil
+        }
+        var configuration = WorkloadConfiguration(workload: stand)
+        for key in ConfigurationKey.all {
+            if let value = values[key.name] { fill(&configuration, key, value) }
+        }
+        if !self.named.contains("ready"), configuration.programs.contains(where: { $0.readiness != nil }) {
+            configuration.readiness = .programs
+        }
+        problems += configuration.contradictions().map { problem($0, in: line) }
+        notes += configuration.doubts().map { problem($0, in: line) }
+        return configuration
+    }
+
+    /// - Parameter line: of the file's first key, for what belongs to no entry.
+    private func problem(
+        _ contradiction: WorkloadConfiguration.Contradiction, in line: Int
+    ) -> ConfigurationProblem {
+        let lines = lines[contradiction.key] ?? []
+        return ConfigurationProblem(
+            line: lines.indices.contains(contradiction.index) ? lines[contradiction.index] : line,
+            contradiction.error)
+    }
+
+    package static func checkSchema(
+        _ first: (key: YAMLValue, value: YAMLValue)?, line: Int
+    ) throws(ConfigurationProblem) {
+        guard let first, case .text("mesh", _) = first.key.content else {
+            throw ConfigurationProblem(
+                line: line, "the file doesn't begin with its schema", fix: "make \"mesh: 1\" its first key")
+        }
+        guard case .text("1", _) = first.value.content else {
+            throw ConfigurationProblem(
+                line: first.value.line, "the schema mesh: \(first.value.spelling) isn't known",
+                fix: "write \"mesh: 1\", or use a newer mesh")
+        }
+    }
+
+    private mutating func fill(
+        _ configuration: inout WorkloadConfiguration, _ key: ConfigurationKey, _ value: YAMLValue
+    ) {
+        let names = ConfigurationNames(namespace: namespace, trustDomain: trustDomain)
+        switch key.form {
+        // These were read before all others.
+        case .schema, .workload, .namespace: break
+        case .command:
+            let words = command(value, key.name)
+            if key.name == "command" {
+                configuration.command = words
+            } else {
+                configuration.image.entrypoint = words
+            }
+        case .text:
+            let text = read { () throws(ConfigurationProblem) -> String in
+                let text = try ConfigurationCompiler.text(value, key.name)
+                try value.checked { () throws(ConfigurationError) in
+                    try key.read(text, names, &configuration)
+                }
+                return text
+            }
+            lines[key.name] = [value.line]
+            if let what = text.flatMap({ ShellText.variable(in: $0) ?? SavedText.oddity(in: $0) }) {
+                notes.append(
+                    ConfigurationProblem(
+                        line: value.line, "\(key.name) holds \(what), which stays as it stands",
+                        fix: "write the value itself"))
+            }
+        case .health:
+            read { () throws(ConfigurationProblem) in
+                if key.name == "ready" {
+                    let word = value.text?.lowercased()
+                    configuration.readiness =
+                        word == "health"
+                        ? .healthy
+                        : word == "programs"
+                            ? .programs : try ConfigurationCompiler.healthCheck(value).map { .check($0) }
+                } else {
+                    configuration.health = try ConfigurationCompiler.healthCheck(value)
+                }
+            }
+        case .programs:
+            for (name, program) in programs(value) {
+                read { () throws(ConfigurationProblem) in
+                    configuration.programs.append(try ConfigurationCompiler.program(name, program))
+                }
+                lines[key.name, default: []].append(name.line)
+            }
+        case .pairs:
+            let texts = read { () throws(ConfigurationProblem) in
+                try ConfigurationCompiler.pairs(value, key.name)
+            }
+            for (text, line) in texts ?? [] {
+                read { () throws(ConfigurationProblem) in
+                    try YAMLValue(content: .text(text, isPlain: false), line: line).checked {
+                        () throws(ConfigurationError) in try key.read(text, names, &configuration)
+                    }
+                }
+                lines[key.name, default: []].append(line)
+            }
+        case .texts, .ports, .callers, .publications, .sites, .channels:
+            for item in items(value, key) {
+                let entry: Void? = read { () throws(ConfigurationProblem) in
+                    try ConfigurationCompiler.add(item, of: key, names, to: &configuration)
+                }
+                if entry != nil { lines[key.name, default: []].append(item.line) }
+            }
+        }
+    }
+
+    /// Adds one entry of a list.
+    private static func add(
+        _ item: YAMLValue, of key: ConfigurationKey, _ names: ConfigurationNames,
+        to configuration: inout WorkloadConfiguration
+    ) throws(ConfigurationProblem) {
+        switch (key.form, item.content) {
+        case (.ports, .mapping(let pairs)):
+            if let range = try portRange(pairs) {
+                return try item.checked { () throws(ConfigurationError) in
+                    try key.read(range, names, &configuration)
+                }
+            }
+            let (port, target) = try servicePort(pairs, line: item.line)
+            configuration.serves.append(port)
+            if let target, target != port.port { configuration.targets[port] = target }
+        case (.callers, .mapping(let pairs)) where !item.isNameAndPort:
+            configuration.accepts.append(try accept(pairs, line: item.line, names))
+        case (.channels, .mapping(let pairs)):
+            let text = try channels(pairs, key, line: item.line)
+            try item.checked { () throws(ConfigurationError) in try key.read(text, names, &configuration) }
+        case (.sites, .mapping(let pairs)):
+            let text = try site(pairs)
+            try item.checked { () throws(ConfigurationError) in try key.read(text, names, &configuration) }
+        case (.publications, .mapping(let pairs)):
+            let text = try publication(pairs, line: item.line)
+            try item.checked { () throws(ConfigurationError) in
+                try key.read(text, names, &configuration)
+            }
+        default:
+            let text = try text(item, key.name)
+            try item.checked { () throws(ConfigurationError) in
+                try key.read(text, names, &configuration)
+            }
+        }
+    }
+
+    package static let alertsAdvice =
+        "give them a file of their own, with \"mesh: 1\" and alerts: alone, and mesh apply that"
+
+    package static func content(
+        _ file: String, atMost maximum: Int = Limits.configurationBytesMaximum
+    ) throws(ConfigurationFailure) -> [UInt8] {
+        do throws(Complaint) {
+            // One byte more than may be read tells a file at the limit from a longer one.
+            let limit = maximum + 1
+            return file == "-"
+                ? try FileContent.standardInput(atMost: limit) : try FileContent.read(file, atMost: limit)
+        } catch {
+            let problem = ConfigurationProblem(line: 1, error.what, fix: error.fix)
+            throw ConfigurationFailure(file: file, problems: [problem])
+        }
+    }
+}
+
+// MARK: - Shapes
+
+extension ConfigurationCompiler {
+    /// Keeps the problem and answers nil where `body` fails.
+    @discardableResult
+    private mutating func read<T>(_ body: () throws(ConfigurationProblem) -> T) -> T? {
+        do {
+            return try body()
+        } catch {
+            problems.append(error)
+            return nil
+        }
+    }
+
+    /// The entries of a list, or one alone that needs no brackets.
+    private mutating func items(_ value: YAMLValue, _ key: ConfigurationKey) -> [YAMLValue] {
+        if case .list(let items) = value.content { return items }
+        // A port or a name has no space in it, so that several on a line are told from one.
+        if let text = value.text, !value.isNull {
+            let words = text.split { $0 == " " || $0 == "," }
+            guard text.contains(" "), words.count > 1 else { return [value] }
+            problems.append(
+                ConfigurationProblem(
+                    line: value.line, "\(key.name) is one text, \"\(text.prefix(80))\"",
+                    fix: "write the list [\(words.joined(separator: ", "))]"))
+            return []
+        }
+        guard value.isNull else { return [value] }
+        problems.append(
+            ConfigurationProblem(
+                line: value.line, "\(key.name) is nothing, not a list",
+                fix: "write \(key.name): [\(YAMLText.scalar(key.example))], or \(key.name): [] for none"))
+        return []
+    }
+
+    /// The entries of a mapping, or of a list of mappings.
+    private mutating func programs(_ value: YAMLValue) -> [(key: YAMLValue, value: YAMLValue)] {
+        switch value.content {
+        case .mapping(let pairs): return pairs
+        case .list(let items): return items.flatMap { programs($0) }
+        case .text:
+            problems.append(
+                ConfigurationProblem(
+                    line: value.line, "programs holds \(value.spelling), and no program by its name",
+                    fix: "write {worker: [python3, worker.py]}"))
+            return []
+        }
+    }
+
+    /// The values by key, where keys are known; unknown ones become problems.
+    private mutating func keyed(
+        _ pairs: [(key: YAMLValue, value: YAMLValue)], known: [String], what: String
+    ) throws(ConfigurationProblem) -> [String: YAMLValue] {
+        var values: [String: YAMLValue] = [:]
+        for pair in pairs {
+            read { () throws(ConfigurationProblem) in
+                try ConfigurationCompiler.uniqueKeys([pair], known: known, what: what)
+            }.map { values.merge($0) { first, _ in first } }
+        }
+        return values
+    }
+
+    private mutating func command(_ value: YAMLValue, _ key: String) -> [String] {
+        if case .text(let text, _) = value.content, !value.isNull {
+            let words = Spelling.words(text).map(YAMLText.scalar)
+            problems.append(
+                ConfigurationProblem(
+                    line: value.line, "\(key) is one text, \"\(text.prefix(80))\", and no shell reads it",
+                    fix: "write the list [\(words.joined(separator: ", "))]"))
+            return []
+        }
+        guard case .list(let items) = value.content else {
+            problems.append(
+                ConfigurationProblem(
+                    line: value.line, "\(key) is \(value.spelling), not a list",
+                    fix: "write \(key): [nginx, -c, /etc/nginx/web.conf]"))
+            return []
+        }
+        var words: [(word: String, line: Int)] = []
+        for item in items {
+            read { () throws(ConfigurationProblem) in
+                let word = try ConfigurationCompiler.text(
+                    item, key, allowsEmpty: !words.isEmpty || key == "entrypoint")
+                guard !word.utf8.contains(0) else {
+                    throw ConfigurationProblem(
+                        line: item.line, "a word of \(key) holds a zero byte", fix: "remove it")
+                }
+                return word
+            }.map { words.append(($0, item.line)) }
+        }
+        // To an image's entrypoint, often a shell, these are arguments.
+        if key == "entrypoint" || !named.contains("image") { notes += ShellText.notes(command: words) }
+        return words.map(\.word)
+    }
+}

@@ -1,0 +1,241 @@
+// The entries of a config file's lists, and the plain values inside them.
+
+import HostSupport
+import Workloads
+
+extension ConfigurationCompiler {
+    /// `{port: 8080, protocol: tcp}`, whose port may itself say `8080/tcp`; with `to`, the program's own port.
+    static func servicePort(
+        _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
+    ) throws(ConfigurationProblem) -> (port: ServicePort, target: UInt16?) {
+        var values = try uniqueKeys(pairs, known: ["port", "to", "protocol"], what: "an entry of serves")
+        var target: UInt16?
+        if let led = values.removeValue(forKey: "to") {
+            let number = try self.text(led, "to")
+            target = try led.checked { () throws(ConfigurationError) in try ConfigurationGrammar.port(number)
+            }
+        }
+        guard let port = values.removeValue(forKey: "port") else {
+            throw ConfigurationProblem(
+                line: line, "an entry of serves has no port", fix: "write {port: 8080, protocol: tcp}")
+        }
+        let text = try text(port, "port")
+        let parsed = try port.checked { () throws(ConfigurationError) in try ServicePort(parsing: text) }
+        guard let named = values.removeValue(forKey: "protocol") else { return (parsed, target) }
+        let name = try self.text(named, "protocol")
+        let flowProtocol = try named.checked { () throws(ConfigurationError) in
+            try ConfigurationGrammar.flowProtocol(name)
+        }
+        guard !text.contains("/") || parsed.protocol == flowProtocol else {
+            throw ConfigurationProblem(
+                line: line, "an entry of serves says both \(text) and protocol \(flowProtocol)",
+                fix: "keep one of them, or write two entries")
+        }
+        return (ServicePort(parsed.port, flowProtocol), target)
+    }
+
+    /// `{port: 50000-50100, protocol: udp}`, as a text; nil for one port.
+    static func portRange(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem)
+        -> String?
+    {
+        let values = try uniqueKeys(pairs, known: ["port", "to", "protocol"], what: "an entry of serves")
+        guard values["to"] == nil, let port = values["port"] else { return nil }
+        let range = try text(port, "port")
+        guard range.split(separator: "-").count == 2 else { return nil }
+        guard let named = values["protocol"] else { return range }
+        return range + "/" + (try text(named, "protocol"))
+    }
+
+    /// `{channels: orders.*, to: billing}`, as a text.
+    static func channels(
+        _ pairs: [(key: YAMLValue, value: YAMLValue)], _ key: ConfigurationKey, line: Int
+    ) throws(ConfigurationProblem) -> String {
+        let end = key.name == "publishes" ? "to" : "from"
+        let values = try uniqueKeys(pairs, known: ["channels", end], what: "an entry of \(key.name)")
+        guard let channels = values["channels"] else {
+            throw ConfigurationProblem(
+                line: line, "an entry of \(key.name) names no channels",
+                fix: "write {channels: \"orders.*\", \(end): billing}")
+        }
+        let who = try values[end].map { (value) throws(ConfigurationProblem) in try text(value, end) }
+        return try text(channels, "channels") + "@" + (who ?? "*")
+    }
+
+    /// `{port: 443, to: 8443, from: [192.0.2.0/24], proxy: v2}`, as the one text that says the same.
+    static func publication(
+        _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
+    ) throws(ConfigurationProblem) -> String {
+        let known = ["port", "to", "protocol", "address", "from", "proxy", "accept-proxy"]
+        let values = try uniqueKeys(pairs, known: known, what: "an entry of publish")
+        func text(_ key: String) throws(ConfigurationProblem) -> String? {
+            try values[key].map { (value) throws(ConfigurationProblem) in
+                try ConfigurationCompiler.text(value, key)
+            }
+        }
+        guard let port = try text("port") else {
+            throw ConfigurationProblem(
+                line: line, "an entry of publish has no port", fix: "write {port: 443, to: 8443}")
+        }
+        var place = try text("to").map { "\(port):\($0)" } ?? port
+        if let address = try text("address") {
+            let isV6 = address.contains(":") && !address.hasPrefix("[")
+            place = (isV6 ? "[\(address)]" : address) + ":" + place
+        }
+        if let name = try text("protocol") { place += "/\(name)" }
+        if let from = values["from"] {
+            let items: [YAMLValue]
+            if case .list(let list) = from.content { items = list } else { items = [from] }
+            for item in items { place += ",from=\(try ConfigurationCompiler.text(item, "from"))" }
+        }
+        if let header = try text("proxy") { place += ",proxy=\(header)" }
+        if let flag = try text("accept-proxy") { place += ",accept-proxy=\(flag)" }
+        return place
+    }
+
+    /// `{name: [example.com, www.example.com], port: 8080}`, as the one text that says the same.
+    static func site(_ pairs: [(key: YAMLValue, value: YAMLValue)]) throws(ConfigurationProblem) -> String {
+        var fields: [(key: String, text: String)] = []
+        for (name, value) in pairs {
+            let key = try text(name, "site")
+            // An empty list is refused: `from: []` must not let everybody in.
+            let items = if case .list(let list) = value.content, !list.isEmpty { list } else { [value] }
+            for item in items { fields.append((key, try text(item, key))) }
+        }
+        return Site.text(of: fields)
+    }
+
+    /// `{from: client, ports: [8080]}`
+    static func accept(
+        _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int, _ names: ConfigurationNames
+    ) throws(ConfigurationProblem) -> WorkloadConfiguration.Accept {
+        var values = try uniqueKeys(pairs, known: ["from", "ports"], what: "an entry of accepts")
+        guard let from = values.removeValue(forKey: "from") else {
+            throw ConfigurationProblem(
+                line: line, "an entry of accepts names no caller",
+                fix: "write {from: client, ports: [8080]}")
+        }
+        let ports = try values.removeValue(forKey: "ports").map(ConfigurationCompiler.ports) ?? []
+        let text = try text(from, "from")
+        return WorkloadConfiguration.Accept(
+            from: try from.checked { () throws(ConfigurationError) in
+                try ConfigurationGrammar.pattern(
+                    text, namespace: names.namespace, trustDomain: names.trustDomain)
+            },
+            ports: ports)
+    }
+
+    /// A list of ports, or one alone.
+    package static func ports(_ value: YAMLValue) throws(ConfigurationProblem) -> [UInt16] {
+        let items: [YAMLValue]
+        if case .list(let list) = value.content { items = list } else { items = [value] }
+        guard !items.isEmpty, !value.isNull else {
+            throw ConfigurationProblem(
+                line: value.line, "ports holds \(items.isEmpty ? "an empty list" : "nothing")",
+                fix: "write a list such as [8080], or leave ports out to accept on all that serves lists")
+        }
+        var ports: [UInt16] = []
+        for item in items {
+            let port = try number(item)
+            guard !ports.contains(port) else {
+                throw ConfigurationProblem(
+                    line: item.line, "ports names \(port) twice", fix: "keep one of them")
+            }
+            ports.append(port)
+        }
+        return ports
+    }
+}
+
+// MARK: - Plain values
+
+extension ConfigurationCompiler {
+    package static func uniqueKeys(
+        _ pairs: [(key: YAMLValue, value: YAMLValue)], known: [String], what: String
+    ) throws(ConfigurationProblem) -> [String: YAMLValue] {
+        var values: [String: YAMLValue] = [:]
+        for (key, value) in pairs {
+            guard case .text(let name, _) = key.content, known.contains(name) else {
+                // A node's `seeds` aren't a workload's `needs`.
+                let isNodes = NodeConfigurationKey.all.contains { $0.name == key.text }
+                let near = (isNodes ? nil : key.text).flatMap { word in
+                    Spelling.nearest(to: word, among: known)
+                        ?? Spelling.foreign[word].flatMap { known.contains($0) ? $0 : nil }
+                }
+                throw ConfigurationProblem(
+                    line: key.line, "\(what) has no key \(key.spelling)",
+                    fix: near.map { "did you mean \"\($0)\"?" } ?? "use \(known.joined(separator: ", "))")
+            }
+            guard values.updateValue(value, forKey: name) == nil else {
+                throw ConfigurationProblem(
+                    line: key.line, "the key \"\(name)\" appears more than once", fix: "keep one of them")
+            }
+        }
+        return values
+    }
+
+    package static func text(
+        _ value: YAMLValue, _ key: String, allowsEmpty: Bool = false
+    ) throws(ConfigurationProblem) -> String {
+        guard case .text(let text, let isPlain) = value.content else {
+            throw ConfigurationProblem(
+                line: value.line, "\(key) holds \(value.spelling), not a text",
+                fix: value.pair.map { name, value in
+                    let joint = ConfigurationKey.named(key)?.joint ?? ":"
+                    return "write \(name)\(joint)\(value), without a space"
+                } ?? "write a single value")
+        }
+        guard !value.isNull else {
+            throw ConfigurationProblem(
+                line: value.line, "\(key) holds nothing",
+                fix: isPlain && !text.isEmpty
+                    ? "put \"\(text)\" in quotes, or remove it" : "add a value, or remove it")
+        }
+        guard allowsEmpty || !text.isEmpty else {
+            throw ConfigurationProblem(line: value.line, "\(key) holds an empty text", fix: "add a value")
+        }
+        return text
+    }
+
+    package static func number(_ value: YAMLValue) throws(ConfigurationProblem) -> UInt16 {
+        let text = try text(value, "a port")
+        return try value.checked { () throws(ConfigurationError) in try ConfigurationGrammar.port(text) }
+    }
+}
+
+extension YAMLValue {
+    /// Whether it is `client: 8080`, where `client:8080` is meant.
+    var isNameAndPort: Bool {
+        guard let (name, port) = pair, UInt16(port) != nil else { return false }
+        return Spelling.nearest(to: name, among: ["from", "ports"]) == nil
+    }
+
+    /// The two texts of `db: 5432`, or of `{host: db, port: 5432}`, where nothing else is in the mapping.
+    fileprivate var pair: (String, String)? {
+        guard case .mapping(let pairs) = content else { return nil }
+        let texts = pairs.compactMap { pair in
+            pair.key.text.flatMap { key in pair.value.text.map { (key, $0) } }
+        }
+        if texts.count == 1, pairs.count == 1 { return texts[0] }
+        guard texts.count == 2, pairs.count == 2, texts[1].0 == "port", texts[0].0 != "from" else {
+            return nil
+        }
+        return (texts[0].1, texts[1].1)
+    }
+
+    /// Gives an error of the grammar this value's line.
+    package func checked<T>(
+        _ body: () throws(ConfigurationError) -> T
+    ) throws(ConfigurationProblem) -> T {
+        do {
+            return try body()
+        } catch {
+            var fix = error.fix
+            if let variable = text.flatMap(ShellText.variable) {
+                fix = "write the value itself, since \(variable) isn't replaced here"
+            } else if let oddity = text.flatMap(SavedText.oddity) {
+                fix = "put a plain character in place of \(oddity)"
+            }
+            throw ConfigurationProblem(line: line, error.what, fix: fix)
+        }
+    }
+}

@@ -1,0 +1,34 @@
+import Primitives
+import SidecarProtocol
+
+/// Which of the config files a file is, by its keys.
+package enum ConfigurationKind {
+    case workload
+    case node
+    case policy
+    case alerts
+
+    /// What can't be read is taken for a workload's, whose compiler says why.
+    package init(_ bytes: [UInt8]) {
+        let plain = SavedText.withPlainSpaces(bytes) ?? bytes
+        guard let root = try? YAMLDocument.read(plain, atMost: Limits.policyBytesMaximum),
+            case .mapping(let pairs) = root.content
+        else {
+            self = .workload
+            return
+        }
+        self.init(pairs)
+    }
+
+    init(_ pairs: [(key: YAMLValue, value: YAMLValue)]) {
+        let names = Set(pairs.compactMap(\.key.text))
+        let isOfNode = names.isSubset(of: NodeConfigurationCompiler.keys) && names.count > 1
+        if names.contains("mesh-policy") {
+            self = .policy
+        } else if names.contains("alerts"), !names.contains("workload"), !names.contains("command") {
+            self = .alerts
+        } else {
+            self = !names.contains("workload") && (isOfNode || names.contains("seeds")) ? .node : .workload
+        }
+    }
+}

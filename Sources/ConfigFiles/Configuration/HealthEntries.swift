@@ -1,0 +1,88 @@
+// `health:` in a config file.
+
+import HostSupport
+import Primitives
+import Workloads
+
+extension ConfigurationCompiler {
+    private static let keys = [
+        "test", "interval", "timeout", "retries", "start-period", "start-interval", "restart", "program",
+        "disable",
+    ]
+
+    /// A text, a command's words, or a mapping with docker's keys. Nil for none.
+    static func healthCheck(_ value: YAMLValue) throws(ConfigurationProblem) -> HealthCheck? {
+        switch value.content {
+        case .text:
+            let text = try text(value, "health")
+            return try value.checked { () throws(ConfigurationError) in
+                try ConfigurationGrammar.healthCheck(text)
+            }
+        case .list(let items):
+            var words: [String] = []
+            for item in items { words.append(try text(item, "health", allowsEmpty: !words.isEmpty)) }
+            return try value.checked { () throws(ConfigurationError) in
+                try ConfigurationGrammar.healthCheck(words: words)
+            }
+        case .mapping(let pairs): return try healthCheck(pairs, line: value.line)
+        }
+    }
+
+    private static func healthCheck(
+        _ pairs: [(key: YAMLValue, value: YAMLValue)], line: Int
+    ) throws(ConfigurationProblem) -> HealthCheck? {
+        // Docker writes start_period.
+        let dashed = pairs.map { pair -> (key: YAMLValue, value: YAMLValue) in
+            guard case .text(let name, let isPlain) = pair.key.content, name.contains("_") else {
+                return pair
+            }
+            let key = String(name.map { $0 == "_" ? "-" : $0 })
+            return (YAMLValue(content: .text(key, isPlain: isPlain), line: pair.key.line), pair.value)
+        }
+        let values = try uniqueKeys(dashed, known: keys, what: "health")
+        if let value = values["disable"], try isTrue(value, "disable") { return nil }
+        guard let test = values["test"] else {
+            throw ConfigurationProblem(
+                line: line, "health has no test",
+                fix: "write {test: \"http://localhost:8080/health\", interval: 10s}")
+        }
+        if case .mapping = test.content {
+            throw ConfigurationProblem(
+                line: test.line, "test holds a mapping", fix: "write a URL, or a command's words")
+        }
+        guard var check = try healthCheck(test) else { return nil }
+        func read(
+            _ name: String, _ place: WritableKeyPath<HealthCheck, MonotonicTime.Span>
+        ) throws(ConfigurationProblem) {
+            guard let value = values[name] else { return }
+            let text = try text(value, name)
+            check[keyPath: place] = try value.checked { () throws(ConfigurationError) in
+                try ConfigurationGrammar.duration(text)
+            }
+        }
+        try read("interval", \.interval)
+        try read("timeout", \.timeout)
+        try read("start-period", \.startPeriod)
+        try read("start-interval", \.startInterval)
+        if let value = values["retries"] {
+            let text = try text(value, "retries")
+            guard let retries = UInt32(text) else {
+                throw ConfigurationProblem(
+                    line: value.line, "retries: \(text) is no number", fix: "write retries: 3")
+            }
+            check.retries = retries
+        }
+        if let value = values["program"] { check.program = try text(value, "program") }
+        if let value = values["restart"] { check.restarts = try isTrue(value, "restart") }
+        if let error = check.contradiction { throw ConfigurationProblem(line: line, error) }
+        return check
+    }
+
+    static func isTrue(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem) -> Bool {
+        let word = try text(value, key).lowercased()
+        if ["true", "yes", "on"].contains(word) { return true }
+        if ["false", "no", "off"].contains(word) { return false }
+        throw ConfigurationProblem(
+            line: value.line, "\(key): \(word) is neither true nor false", fix: "write one of them")
+    }
+}

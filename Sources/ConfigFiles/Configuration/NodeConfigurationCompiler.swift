@@ -1,0 +1,74 @@
+// From a node's config file to a `NodeConfiguration`, or to everything that is wrong with it.
+
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+package struct NodeConfigurationCompiler {
+    static let keys = ["mesh"] + NodeConfigurationKey.all.map(\.name)
+
+    private var problems: [ConfigurationProblem] = []
+
+    /// - Parameters:
+    ///   - bytes: the file's content.
+    ///   - file: its name, for the error's text.
+    package static func compile(
+        _ bytes: [UInt8], file: String
+    ) throws(ConfigurationFailure) -> NodeConfiguration {
+        try SavedText.compile(bytes) { (bytes) throws(ConfigurationFailure) in
+            var compiler = NodeConfigurationCompiler()
+            var configuration = NodeConfiguration()
+            do throws(ConfigurationProblem) {
+                configuration = try compiler.configuration(bytes)
+            } catch {
+                compiler.problems.append(error)
+            }
+            guard compiler.problems.isEmpty else {
+                let sorted = compiler.problems.sorted { $0.line < $1.line }
+                throw ConfigurationFailure(file: file, problems: Array(sorted.prefix(20)))
+            }
+            return configuration
+        }
+    }
+
+    private mutating func configuration(
+        _ bytes: [UInt8]
+    ) throws(ConfigurationProblem) -> NodeConfiguration {
+        let root = try YAMLDocument.read(bytes)
+        guard case .mapping(let pairs) = root.content else {
+            throw ConfigurationProblem(
+                line: root.line, "the file holds \(root.isNull ? "no value" : root.spelling)",
+                fix: "begin with \"mesh: 1\", then a key a line")
+        }
+        let values = try ConfigurationCompiler.uniqueKeys(
+            pairs, known: NodeConfigurationCompiler.keys, what: "a node's config file")
+        try ConfigurationCompiler.checkSchema(pairs.first, line: root.line)
+        var configuration = NodeConfiguration()
+        for key in NodeConfigurationKey.all {
+            guard let value = values[key.name] else { continue }
+            configuration[keyPath: key.place] = entries(value, key)
+        }
+        return configuration
+    }
+
+    private mutating func entries(_ value: YAMLValue, _ key: NodeConfigurationKey) -> [String] {
+        var items = [value]
+        if case .list(let list) = value.content { items = list }
+        var parsed: [String] = []
+        for item in items {
+            do throws(ConfigurationProblem) {
+                guard parsed.count < Limits.nodeSeedsMaximum else {
+                    throw ConfigurationProblem(
+                        line: item.line, "\(key.name) has more than \(Limits.nodeSeedsMaximum) entries",
+                        fix: "keep the most useful ones")
+                }
+                let text = try ConfigurationCompiler.text(item, key.name)
+                parsed.append(try item.checked { () throws(ConfigurationError) in try key.read(text) })
+            } catch {
+                problems.append(error)
+            }
+        }
+        return parsed
+    }
+}

@@ -1,0 +1,127 @@
+// `programs:` in a config file.
+
+import HostSupport
+import Identity
+import Workloads
+
+extension ConfigurationCompiler {
+    /// `worker: python3 worker.py`, `worker: [python3, worker.py]` or `worker: {command: …}`.
+    static func program(
+        _ name: YAMLValue, _ value: YAMLValue
+    ) throws(ConfigurationProblem) -> WorkloadProgram {
+        let label = try text(name, "programs")
+        let checked = try name.checked { () throws(ConfigurationError) in
+            try ConfigurationGrammar.programName(label)
+        }
+        guard case .mapping(let pairs) = value.content else {
+            return WorkloadProgram(name: checked, command: try command(value, of: checked))
+        }
+        let known = ["command", "environment", "folder", "restart", "needs", "helper", "health", "ready"]
+        let values = try uniqueKeys(
+            pairs, known: known + WorkloadProgram.imageKeys, what: "the program \(checked)")
+        guard values["command"] != nil || values["image"] != nil else {
+            throw ConfigurationProblem(
+                line: value.line, "the program \(checked) has no command",
+                fix: "add command: [PROGRAM, ARGUMENT]")
+        }
+        var program = WorkloadProgram(name: checked, command: [])
+        if let given = values["command"] { program.command = try command(given, of: checked) }
+        try readImage(values, of: value, into: &program)
+        for item in values["needs"].map(texts) ?? [] {
+            let text = try text(item, "needs")
+            program.needs.append(
+                try item.checked { () throws(ConfigurationError) in try WorkloadProgram.Need(parsing: text) })
+        }
+        if let value = values["helper"] { program.isHelper = try isTrue(value, "helper") }
+        if let variables = values["environment"] { program.environment = try environment(variables) }
+        program.folder = try values["folder"].map { (value) throws(ConfigurationProblem) in
+            try text(value, "folder")
+        }
+        if let value = values["restart"] {
+            let word = try text(value, "restart")
+            program.restart = try value.checked { () throws(ConfigurationError) in
+                try ConfigurationGrammar.restart(word)
+            }
+        }
+        if let value = values["health"] { program.health = try healthCheck(value) }
+        if let value = values["ready"] {
+            let isHealth = value.text?.lowercased() == "health"
+            program.readiness = isHealth ? program.health : try healthCheck(value)
+            program.readiness?.restarts = false
+        }
+        return program
+    }
+
+    /// The entries of a list, or one alone.
+    private static func texts(_ value: YAMLValue) -> [YAMLValue] {
+        if case .list(let items) = value.content { items } else { [value] }
+    }
+
+    /// By the rows of the workload's own keys.
+    private static func readImage(
+        _ values: [String: YAMLValue], of program: YAMLValue, into result: inout WorkloadProgram
+    ) throws(ConfigurationProblem) {
+        guard let place = try? WorkloadName(namespace: "default", name: "program") else { return }
+        var own = WorkloadConfiguration(workload: place)
+        let names = ConfigurationNames(namespace: "default", trustDomain: nil)
+        for name in WorkloadProgram.imageKeys {
+            guard let value = values[name], let key = ConfigurationKey.named(name) else { continue }
+            guard values["image"] != nil else {
+                throw ConfigurationProblem(
+                    line: value.line, "\(name) is for a program that has an image of its own",
+                    fix: "add image: NAME to it, or leave \(name) out")
+            }
+            for item in texts(value) {
+                let text = try text(item, name, allowsEmpty: name == "entrypoint")
+                try item.checked { () throws(ConfigurationError) in try key.read(text, names, &own) }
+            }
+        }
+        (result.image, result.user) = (own.image, own.user)
+    }
+
+    private static func command(_ value: YAMLValue, of name: String) throws(ConfigurationProblem) -> [String]
+    {
+        var words: [String] = []
+        if case .list(let items) = value.content {
+            for item in items { words.append(try text(item, name, allowsEmpty: !words.isEmpty)) }
+        } else {
+            words = ConfigurationGrammar.words(ofCommand: try text(value, name))
+        }
+        guard !words.isEmpty, !words.contains(where: { $0.utf8.contains(0) }) else {
+            throw ConfigurationProblem(
+                line: value.line, "the command of \(name) is \(words.isEmpty ? "empty" : "no text")",
+                fix: "write [PROGRAM, ARGUMENT]")
+        }
+        return words
+    }
+
+    private static func environment(_ value: YAMLValue) throws(ConfigurationProblem) -> [String] {
+        var variables: [String] = []
+        for (text, line) in try pairs(value, "environment") {
+            guard let variable = try? ConfigurationGrammar.variable(text) else {
+                throw ConfigurationProblem(
+                    line: line, "environment has \"\(text)\", which is no variable",
+                    fix: "write {NAME: value}")
+            }
+            variables.append(variable)
+        }
+        return variables
+    }
+
+    /// `{NAME: value}`, or docker's other form, `[NAME=value]`: as `NAME=value`, each with its line.
+    static func pairs(
+        _ value: YAMLValue, _ key: String
+    ) throws(ConfigurationProblem) -> [(text: String, line: Int)] {
+        var texts: [(text: String, line: Int)] = []
+        switch value.content {
+        case .mapping(let pairs):
+            for (name, value) in pairs {
+                let text = value.isNull ? "" : try text(value, key, allowsEmpty: true)
+                texts.append(("\(try ConfigurationCompiler.text(name, key))=\(text)", name.line))
+            }
+        case .list(let items): for item in items { texts.append((try text(item, key), item.line)) }
+        case .text: texts.append((try text(value, key), value.line))
+        }
+        return texts
+    }
+}

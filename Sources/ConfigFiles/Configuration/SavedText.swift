@@ -1,0 +1,161 @@
+// A file as people save it: what an editor or a web page adds to its text, and doesn't show.
+//
+// Theory of operation
+//
+//   The encoding is found as YAML 1.2 §5.2 has it, by the byte-order mark or the zero bytes about the first
+//   character. What has neither is UTF-8, or refused.
+//
+//   A no-break space looks like a space and is none to YAML. Inside a text it may be meant, so that a file is first
+//   read as it stands. Only where that fails is it read again, with plain spaces wherever the text's form, not its
+//   content, asks for them.
+
+import HostSupport
+import Primitives
+
+package enum SavedText {
+    /// The text in UTF-8, without its byte-order mark.
+    package static func utf8(_ bytes: [UInt8]) throws(ConfigurationProblem) -> [UInt8] {
+        if bytes.starts(with: mark) { return Array(bytes.dropFirst(mark.count)) }
+        guard let encoding = encoding(bytes) else { return bytes }
+        let units = stride(from: 0, to: bytes.count - encoding.width + 1, by: encoding.width).map { index in
+            let unit = bytes[index..<index + encoding.width]
+            return (encoding.isBigEndian ? Array(unit) : unit.reversed()).reduce(UInt32(0)) {
+                $0 << 8 | UInt32($1)
+            }
+        }
+        let text =
+            encoding.width == 4
+            ? String(validating: units, as: UTF32.self)
+            : String(validating: units.map { UInt16(truncatingIfNeeded: $0) }, as: UTF16.self)
+        guard let text, bytes.count.isMultiple(of: encoding.width) else {
+            throw ConfigurationProblem(
+                line: 1, "the file begins as \(encoding.name) and doesn't go on as such",
+                fix: "save the file as UTF-8")
+        }
+        let utf8 = Array(text.utf8)
+        return utf8.starts(with: mark) ? Array(utf8.dropFirst(mark.count)) : utf8
+    }
+
+    /// The text of a file that is read line by line, with `\n` for each kind of line end. Only its comments may have
+    /// bytes of another encoding.
+    package static func text(_ bytes: [UInt8], atMost limit: Int) throws(ConfigurationProblem) -> String {
+        guard bytes.count <= limit else {
+            throw ConfigurationProblem(
+                line: 1, "the file is longer than \(limit) bytes", fix: "split it, or name another")
+        }
+        let plain = withPlainLineEnds(try utf8(bytes))
+        if let text = String(validating: plain, as: UTF8.self) { return text }
+        for (index, line) in plain.split(separator: 10, omittingEmptySubsequences: false).enumerated() {
+            let comment = line.indices.first {
+                line[$0] == UInt8(ascii: "#") && ($0 == line.startIndex || " \t".utf8.contains(line[$0 - 1]))
+            }
+            guard String(validating: line[..<(comment ?? line.endIndex)], as: UTF8.self) == nil else {
+                continue
+            }
+            throw ConfigurationProblem(
+                line: index + 1, "the line holds bytes that are not UTF-8 text", fix: "save the file as UTF-8"
+            )
+        }
+        return String(decoding: plain, as: UTF8.self)
+    }
+
+    private static func withPlainLineEnds(_ bytes: [UInt8]) -> [UInt8] {
+        guard bytes.contains(13) else { return bytes }
+        return bytes.indices.compactMap { index in
+            bytes[index] != 13 ? bytes[index] : index + 1 < bytes.count && bytes[index + 1] == 10 ? nil : 10
+        }
+    }
+
+    /// The byte-order mark in UTF-8.
+    private static let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
+
+    /// Of units of several bytes; nil for UTF-8.
+    private static func encoding(_ bytes: [UInt8]) -> (name: String, width: Int, isBigEndian: Bool)? {
+        let zeros = bytes.prefix(4).map { $0 == 0 }
+        if bytes.starts(with: [0xFF, 0xFE, 0, 0]) || zeros == [false, true, true, true] {
+            return ("UTF-32", 4, false)
+        }
+        if bytes.starts(with: [0, 0, 0xFE, 0xFF]) || zeros == [true, true, true, false] {
+            return ("UTF-32", 4, true)
+        }
+        if bytes.starts(with: [0xFF, 0xFE]) || zeros.starts(with: [false, true]) {
+            return ("UTF-16", 2, false)
+        }
+        if bytes.starts(with: [0xFE, 0xFF]) || zeros.starts(with: [true, false]) {
+            return ("UTF-16", 2, true)
+        }
+        return nil
+    }
+
+    /// Compiles a file's bytes, again with plain spaces where that fails as they are.
+    package static func compile<Compiled>(
+        _ bytes: [UInt8], _ body: ([UInt8]) throws(ConfigurationFailure) -> Compiled
+    ) throws(ConfigurationFailure) -> Compiled {
+        do {
+            return try body(bytes)
+        } catch {
+            guard let plain = withPlainSpaces(bytes) else { throw error }
+            return try body(plain)
+        }
+    }
+
+    /// The text with a plain space for each other one that stands between the parts of its form; nil for a text
+    /// without any.
+    package static func withPlainSpaces(_ bytes: [UInt8]) -> [UInt8]? {
+        guard let utf8 = try? utf8(bytes), let text = String(validating: utf8, as: UTF8.self) else {
+            return nil
+        }
+        let scalars = Array(text.unicodeScalars)
+        var plain = String.UnicodeScalarView()
+        var isChanged = false
+        for (index, scalar) in scalars.enumerated() {
+            guard isForeignSpace(scalar), isBetweenParts(index, scalars) else {
+                plain.append(scalar)
+                continue
+            }
+            isChanged = true
+            if !isInvisible(scalar) { plain.append(" ") }
+        }
+        return isChanged ? Array(String(plain).utf8) : nil
+    }
+
+    /// A space that YAML takes for a letter.
+    static func isForeignSpace(_ scalar: Unicode.Scalar) -> Bool {
+        switch scalar.value {
+        case 0xA0, 0x2000...0x200A, 0x202F, 0x205F, 0x3000: true
+        default: isInvisible(scalar)
+        }
+    }
+
+    /// What a page or a word processor has put in place of a plain character.
+    static func oddity(in text: String) -> String? {
+        if text.unicodeScalars.contains(where: isForeignSpace) { return "a space of another kind" }
+        let quotes = "\u{201C}\u{201D}\u{201E}\u{2018}\u{2019}\u{201A}"
+        if let first = text.first, quotes.contains(first) { return "a quotation mark of another kind" }
+        return nil
+    }
+
+    /// `text` without foreign spaces at its ends.
+    package static func trimmed(_ text: String) -> String {
+        guard let first = text.unicodeScalars.first, let last = text.unicodeScalars.last,
+            isForeignSpace(first) || isForeignSpace(last)
+        else { return text }
+        let start = text.unicodeScalars.drop(while: isForeignSpace)
+        let end = start.lastIndex { !isForeignSpace($0) }
+        return end.map { String(start[...$0]) } ?? ""
+    }
+
+    /// Of no width at all.
+    private static func isInvisible(_ scalar: Unicode.Scalar) -> Bool {
+        [0x200B, 0x2060, 0xFEFF].contains(scalar.value)
+    }
+
+    private static func isBetweenParts(_ index: Int, _ scalars: [Unicode.Scalar]) -> Bool {
+        let isSpace = { (scalar: Unicode.Scalar) in scalar == " " || scalar == "\t" || isForeignSpace(scalar)
+        }
+        let before = scalars[..<index].last { !isSpace($0) }
+        let after = scalars[(index + 1)...].first { !isSpace($0) }
+        return before.map { "\n\r:,-?[{".unicodeScalars.contains($0) } ?? true
+            || after.map { "\n\r:,#]}".unicodeScalars.contains($0) } ?? true
+    }
+}

@@ -1,0 +1,63 @@
+import HostSupport
+
+/// Texts that a shell would put others in place of, and that mesh passes on as they are.
+enum ShellText {
+    /// Programs that read `$` and `~` themselves.
+    private static let interpreters: Set<String> = [
+        "sh", "bash", "dash", "ash", "zsh", "ksh", "fish", "busybox", "awk", "gawk", "mawk", "perl", "php",
+        "ruby", "envsubst", "make",
+    ]
+
+    /// The first variable or home folder in `text`: `${HOME}`, `$HOME` or `~`.
+    static func variable(in text: String) -> String? {
+        if text == "~" || text.hasPrefix("~/") { return "~" }
+        let parts = text.split(separator: "$", omittingEmptySubsequences: false).dropFirst()
+        for part in parts {
+            let isBraced = part.hasPrefix("{")
+            let name = part.dropFirst(isBraced ? 1 : 0).prefix {
+                $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "_")
+            }
+            guard let first = name.first, !first.isNumber else { continue }
+            if isBraced, let end = part.firstIndex(of: "}") { return "$\(part[...end])" }
+            // In small letters it is rather a variable of the program's own language.
+            if !isBraced, name.allSatisfy({ !$0.isLowercase }) { return "$\(name)" }
+        }
+        return nil
+    }
+
+    /// What the words of a command hold that the program may not expect.
+    static func notes(command: [(word: String, line: Int)]) -> [ConfigurationProblem] {
+        guard let first = command.first else { return [] }
+        let program = first.word.split(separator: "/").last.map(String.init) ?? ""
+        var notes: [ConfigurationProblem] = []
+        if first.word.contains(" "), command.count == 1 {
+            let words = Spelling.words(first.word).map(YAMLText.scalar).joined(separator: ", ")
+            notes.append(
+                ConfigurationProblem(
+                    line: first.line, "command is one word with spaces in it, \"\(first.word.prefix(80))\"",
+                    fix: "write [\(words)], unless the program is called so"))
+        }
+        for (word, line) in command {
+            if let what = unread(word, by: program) {
+                notes.append(
+                    ConfigurationProblem(
+                        line: line, "command holds \(what), which the program gets as it stands",
+                        fix: "write the value itself, or let a shell read it: [sh, -c, \"exec …\"]"))
+            } else if let what = SavedText.oddity(in: word) {
+                notes.append(
+                    ConfigurationProblem(
+                        line: line, "command holds \(what) in \"\(word.prefix(80))\"",
+                        fix: "write a plain one, unless it is meant"))
+            }
+        }
+        return notes
+    }
+
+    /// What only a shell would act upon.
+    private static func unread(_ word: String, by program: String) -> String? {
+        if interpreters.contains(program) { return nil }
+        if ["|", "||", "&&", ";", "&", ">", ">>", "<", "2>&1", "2>"].contains(word) { return word }
+        if program.contains("="), word.hasSuffix(program) { return "the assignment \(word)" }
+        return variable(in: word) ?? (word.contains("$(") ? "$(…)" : nil)
+    }
+}

@@ -1,0 +1,84 @@
+// From a `WorkloadConfiguration` to a config file that says every key.
+
+import Workloads
+
+package enum YAMLText {
+    /// A config file that compiles to `configuration` again.
+    package static func file(_ configuration: WorkloadConfiguration) -> String {
+        ConfigurationKey.all.map { key in
+            let isMadeUp = key.form == .workload && !configuration.isNamed
+            return line(key, key.value(configuration))
+                + (isMadeUp ? "  # made up: it may call, but not serve\n" : "\n")
+        }.joined()
+    }
+
+    private static func line(_ key: ConfigurationKey, _ value: ConfigurationValue) -> String {
+        guard case .list(let entries) = value, key.form != .command, !entries.isEmpty else {
+            return "\(key.name): \(inline(value))"
+        }
+        return "\(key.name):" + entries.map { "\n  - \(inline($0))" }.joined()
+    }
+
+    private static func inline(_ value: ConfigurationValue) -> String {
+        switch value {
+        case .text(let text): scalar(text)
+        case .list(let entries): "[\(entries.map(inline).joined(separator: ", "))]"
+        case .fields(let fields):
+            "{\(fields.map { "\(scalar($0.name)): \(inline($0.value))" }.joined(separator: ", "))}"
+        }
+    }
+
+    /// `text` as a YAML scalar: plain where no reader can take it for something else.
+    package static func scalar(_ text: String) -> String {
+        var text = text
+        let (isPlain, needsEscapes) = text.withUTF8(kind)
+        if isPlain, text.utf8.count > 5 || !reserved.contains(text.lowercased()), !text.hasPrefix("---") {
+            return text
+        }
+        return "\"" + (needsEscapes ? text.unicodeScalars.map(escaped).joined() : text) + "\""
+    }
+
+    /// Texts that mean something else without quotes.
+    private static let reserved: Set<String> = [
+        "true", "false", "yes", "no", "on", "off", "null", "y", "n", "-", "...", "=",
+    ]
+
+    /// For each byte: 0 where a plain scalar may have it, 1 where it needs quotes, 2 where it may need an escape.
+    private static let ranks: [UInt8] = (0...UInt8.max).map { byte in
+        if !(0x20..<0x7F).contains(byte) || "\"\\".utf8.contains(byte) { return 2 }
+        let letter = Character(Unicode.Scalar(byte))
+        return letter.isLetter || letter.isNumber || "-_./:=+".contains(letter) ? 0 : 1
+    }
+
+    /// A large project has millions of scalars, and so this looks at each byte once.
+    private static func kind(_ bytes: UnsafeBufferPointer<UInt8>) -> (isPlain: Bool, needsEscapes: Bool) {
+        guard let start = bytes.baseAddress, !bytes.isEmpty else { return (false, false) }
+        let (count, ranks, colon) = (bytes.count, ranks, UInt8(ascii: ":"))
+        var (index, found): (Int, UInt8) = (0, 0)
+        while index < count {
+            found |= ranks[Int(start[index])]
+            index += 1
+        }
+        return (found == 0 && start[0] != colon && start[count - 1] != colon, found > 1)
+    }
+
+    private static func escaped(_ scalar: Unicode.Scalar) -> String {
+        func hex(_ digits: Int) -> String {
+            let text = String(scalar.value, radix: 16)
+            return String(repeating: "0", count: max(0, digits - text.count)) + text
+        }
+        switch scalar {
+        case "\"": return "\\\""
+        case "\\": return "\\\\"
+        case "\n": return "\\n"
+        case "\t": return "\\t"
+        default: break
+        }
+        switch scalar.value {
+        case 0..<0x20, 0x7F...0xA0: return "\\x\(hex(2))"
+        case 0x2028, 0x2029, 0xFEFF, 0xFDD0...0xFDEF, 0xFFFE, 0xFFFF: return "\\u\(hex(4))"
+        case 0x1_0000... where scalar.value & 0xFFFE == 0xFFFE: return "\\U\(hex(8))"
+        default: return String(scalar)
+        }
+    }
+}

@@ -1,0 +1,106 @@
+// The devices that this host's CDI files describe: `mesh device-edits NAME…`, for the launcher and the runner.
+
+import Glibc
+import HostSupport
+import Workloads
+
+package struct DeviceCatalog {
+    private let folders: [String]
+    /// A later one holds over an earlier one.
+    private var files: [(path: String, content: DeviceFile)] = []
+    /// Of files that can't be read. They matter only where a device is missed.
+    private var problems: [String] = []
+
+    package static func run(_ names: [String]) -> Never {
+        let edits = DeviceCatalog(MeshPaths.current().deviceFolders).edits(of: names)
+        exit((try? StandardOutput.write(edits.encoded())) == nil ? 1 : 0)
+    }
+
+    package init(_ folders: [String]) {
+        self.folders = folders
+        for path in folders.flatMap({ folder in entries(of: folder).map { "\(folder)/\($0)" } })
+        where [".json", ".yaml", ".yml"].contains(where: path.hasSuffix) {
+            do {
+                files.append(
+                    (path, try DeviceFile(try FileContent.read(path, atMost: DeviceFile.bytesMaximum))))
+            } catch let problem as ConfigurationProblem {
+                problems.append("\(path):\(problem.line): \(problem.error.what)")
+            } catch {
+                problems.append("\(error)")
+            }
+        }
+    }
+
+    package func edits(of names: [String]) -> DeviceEdits {
+        var edits = DeviceEdits()
+        var chosen: [Int: [String]] = [:]
+        for text in names {
+            let found = devices(called: text)
+            guard !found.isEmpty else { return DeviceEdits(failure: absence(of: text)) }
+            for (name, file) in found { chosen[file, default: []].append(name) }
+        }
+        for (index, names) in chosen.sorted(by: { $0.key < $1.key }) {
+            do { try files[index].content.add(names, to: &edits) } catch {
+                return DeviceEdits(failure: "\(files[index].path):\(error.line): \(error.error)")
+            }
+        }
+        edits.links += DeviceCatalog.libraryLinks(of: edits.readOnlyMounts)
+        return edits
+    }
+
+    /// `all` is each device of a kind that has none of that name.
+    private func devices(called text: String) -> [(name: String, file: Int)] {
+        guard case .described(let wanted, let name)? = try? Device(parsing: text) else { return [] }
+        var kinds: [String: [String: Int]] = [:]
+        for (index, file) in files.map(\.content).enumerated()
+        where file.kind == wanted || file.kind.hasSuffix("/" + wanted) {
+            for name in file.names { kinds[file.kind, default: [:]][name] = index }
+        }
+        return kinds.values.flatMap { devices in
+            devices[name].map { [(name, $0)] } ?? (name == "all" ? devices.map { ($0.key, $0.value) } : [])
+        }
+    }
+
+    private func absence(of text: String) -> String {
+        let known = Set(files.flatMap { file in file.content.names.map { "\(file.content.kind)=\($0)" } })
+        let fix =
+            if let problem = problems.first {
+                problem
+            } else if known.isEmpty {
+                "write one by the vendor's tool, such as nvidia-ctk cdi generate --output=/etc/cdi/nvidia.yaml"
+            } else { "there are \(known.sorted().prefix(8).joined(separator: ", "))" }
+        return "no CDI file in \(folders.joined(separator: ", ")) describes \(text); \(fix)"
+    }
+
+    /// The links that ldconfig would make in the image, as the host has them: libcuda.so.1 beside libcuda.so.550.78.
+    private static func libraryLinks(of mounts: [DeviceEdits.Place]) -> [DeviceEdits.Place] {
+        func split(_ path: String) -> (folder: String, name: String) {
+            let slash = path.lastIndex(of: "/") ?? path.startIndex
+            return (String(path[..<slash]), String(path[slash...].dropFirst()))
+        }
+        return mounts.compactMap { mount in
+            let (source, target) = (split(mount.source), split(mount.target))
+            let parts = source.name.split(separator: ".so.")
+            guard parts.count == 2 else { return nil }
+            // A library's name for the loader has one number.
+            let names = [parts[1].prefix { $0 != "." }, "0", "1", "2", "3", "4"].map {
+                "\(parts[0]).so.\($0)"
+            }
+            return names.first { $0 != source.name && isSame("\(source.folder)/\($0)", mount.source) }
+                .map { DeviceEdits.Place(target.name, at: "\(target.folder)/\($0)") }
+        }
+    }
+
+    private static func isSame(_ one: String, _ other: String) -> Bool {
+        var (first, second) = (stat(), stat())
+        return stat(one, &first) == 0 && stat(other, &second) == 0
+            && (first.st_dev, first.st_ino) == (second.st_dev, second.st_ino)
+    }
+}
+
+extension DeviceEdits {
+    fileprivate init(failure: String) {
+        self.init()
+        self.failure = failure
+    }
+}

@@ -1,0 +1,114 @@
+// One file of the Container Device Interface, in JSON or YAML: the devices of one kind, and what each needs. Pure.
+//
+// Its hooks are programs for a container engine, and none is run. What those of NVIDIA's toolkit do is done from their arguments.
+
+import HostSupport
+import Workloads
+
+struct DeviceFile {
+    /// `nvidia.com/gpu`.
+    let kind: String
+    /// What each of its devices needs.
+    private let common: YAMLValue?
+    private var devices: [(name: String, edits: YAMLValue?)] = []
+
+    static let bytesMaximum = 1 << 20
+
+    var names: [String] { devices.map(\.name) }
+
+    init(_ bytes: [UInt8]) throws(ConfigurationProblem) {
+        let root = try YAMLDocument.read(
+            bytes, atMost: DeviceFile.bytesMaximum, beginning: "cdiVersion: 0.6.0")
+        guard let kind = root["kind"]?.text, root["cdiVersion"] != nil else {
+            throw ConfigurationProblem(
+                line: 1, "the file has no cdiVersion and kind", fix: "generate it again")
+        }
+        (self.kind, common) = (kind, root["containerEdits"])
+        for device in root.items("devices") {
+            devices.append((try device.required("name"), device["containerEdits"]))
+        }
+    }
+
+    /// Adds what these devices need.
+    func add(_ names: [String], to edits: inout DeviceEdits) throws(ConfigurationProblem) {
+        let chosen = [common] + devices.filter { names.contains($0.name) }.map(\.edits)
+        for case let part? in chosen {
+            edits.environment += part.texts("env").filter { (try? ConfigurationGrammar.variable($0)) != nil }
+            edits.groups += part.texts("additionalGids").compactMap { UInt32($0) }.filter { $0 != 0 }
+            for node in part.items("deviceNodes") {
+                let path = try node.path("path")
+                edits.nodes.append(
+                    .init(node["hostPath"] == nil ? path : try node.path("hostPath"), at: path))
+            }
+            for mount in part.items("mounts") { try DeviceFile.add(mount: mount, to: &edits) }
+            for hook in part.items("hooks") { DeviceFile.add(hook: hook, to: &edits) }
+        }
+    }
+
+    private static func add(mount: YAMLValue, to edits: inout DeviceEdits) throws(ConfigurationProblem) {
+        let target = try mount.path("containerPath")
+        if let type = mount["type"]?.text, !["", "bind", "none"].contains(type) {
+            return edits.notes.append("the device's \(type) isn't mounted at \(target)")
+        }
+        let place = DeviceEdits.Place(try mount.path("hostPath"), at: target)
+        if mount.texts("options").contains("ro") {
+            edits.readOnlyMounts.append(place)
+        } else {
+            edits.writableMounts.append(place)
+        }
+    }
+
+    private static func add(hook: YAMLValue, to edits: inout DeviceEdits) {
+        let words = hook.texts("args")
+        func values(of flag: String) -> [String] {
+            zip(words, words.dropFirst()).filter { $0.0 == flag }.map(\.1)
+                + words.filter { $0.hasPrefix(flag + "=") }.map { String($0.dropFirst(flag.count + 1)) }
+        }
+        if words.contains("create-symlinks") {
+            for link in values(of: "--link") {
+                let parts = link.split(separator: "::").map(String.init)
+                guard parts.count == 2, let place = try? ConfigurationGrammar.volumeTarget(parts[1]) else {
+                    continue
+                }
+                edits.links.append(.init(parts[0], at: place))
+            }
+        } else if words.contains("update-ldcache") {
+            // In LD_LIBRARY_PATH the system's own folder would come before a program's own libraries.
+            edits.libraryFolders += values(of: "--folder").filter { !$0.hasSuffix("-linux-gnu") }
+        } else if !words.contains(where: needless.contains) {
+            edits.notes.append("the device's hook \(hook["path"]?.text ?? "without a path") isn't run")
+        }
+    }
+
+    /// Hooks without which a program works.
+    private static let needless = ["chmod", "enable-cuda-compat", "disable-device-node-modification"]
+}
+
+extension YAMLValue {
+    fileprivate subscript(key: String) -> YAMLValue? {
+        guard case .mapping(let pairs) = content else { return nil }
+        return pairs.first { $0.key.text == key && !$0.value.isNull }?.value
+    }
+
+    fileprivate func items(_ key: String) -> [YAMLValue] {
+        if case .list(let items)? = self[key]?.content { items } else { [] }
+    }
+
+    fileprivate func texts(_ key: String) -> [String] { items(key).compactMap(\.text) }
+
+    fileprivate func required(_ key: String) throws(ConfigurationProblem) -> String {
+        guard let text = self[key]?.text else {
+            throw ConfigurationProblem(line: line, "the entry has no \(key)", fix: "add it")
+        }
+        return text
+    }
+
+    fileprivate func path(_ key: String) throws(ConfigurationProblem) -> String {
+        let text = try required(key)
+        guard let path = try? ConfigurationGrammar.volumeTarget(text) else {
+            throw ConfigurationProblem(
+                line: line, "\(key) \"\(text)\" is no whole path", fix: "write it from / on")
+        }
+        return path
+    }
+}

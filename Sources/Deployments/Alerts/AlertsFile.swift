@@ -1,0 +1,236 @@
+// From a file with `alerts:` to its receivers, or to what is wrong with it. No message repeats an address or a password.
+
+import Applications
+import ConfigFiles
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package enum AlertsFile {
+    private static let forms = AlertReceiver.Form.allCases.map(\.rawValue)
+    private static let mailKeys = ["server", "from", "user", "password", "tls"]
+    private static let hookKeys = ["token", "user", "password"]
+    private static let example =
+        "write ntfy:, slack:, discord: or hook: with an address, or mail: and server:"
+
+    /// - Parameter variable: the value of `${NAME}`.
+    package static func compile(
+        _ bytes: [UInt8], file: String,
+        variable: @escaping (String) -> String? = { getenv($0).map { String(cString: $0) } }
+    ) throws(ConfigurationFailure) -> [AlertReceiver] {
+        try SavedText.compile(bytes) { (bytes) throws(ConfigurationFailure) in
+            do throws(ConfigurationProblem) { return try receivers(bytes, Reader(variable: variable)) } catch
+            {
+                throw ConfigurationFailure(file: file, problems: [error])
+            }
+        }
+    }
+
+    /// Compose passes over keys that begin with `x-`, and nobody would notice that no alerts come.
+    package static func refuse(inCompose file: String) throws(ConfigurationFailure) {
+        let bytes = try ConfigurationCompiler.content(file, atMost: Limits.composeFileBytesMaximum)
+        guard bytes.contains("alerts:".utf8),
+            let roots = try? ComposeDocument.read(bytes, ComposeSource(path: file, folder: "/")),
+            let found = roots.compactMap({ $0["x-mesh"]?["alerts"] ?? $0["alerts"] }).first
+        else { return }
+        let problem = ConfigurationProblem(
+            line: found.line, "alerts are the whole domain's, not a project's",
+            fix: ConfigurationCompiler.alertsAdvice)
+        throw ConfigurationFailure(file: file, problems: [problem])
+    }
+
+    private static func receivers(_ bytes: [UInt8], _ reader: Reader) throws(ConfigurationProblem)
+        -> [AlertReceiver]
+    {
+        let root = try YAMLDocument.read(bytes)
+        guard case .mapping(let pairs) = root.content else {
+            throw ConfigurationProblem(line: root.line, "the file has no keys", fix: "begin with \"mesh: 1\"")
+        }
+        let values = try ConfigurationCompiler.uniqueKeys(
+            pairs, known: ["mesh", "alerts"], what: "a file of alerts")
+        try ConfigurationCompiler.checkSchema(pairs.first, line: root.line)
+        guard let list = values["alerts"], !list.isNull else {
+            throw ConfigurationProblem(
+                line: root.line, "alerts names no receiver", fix: "add one, or write alerts: none")
+        }
+        var found: [AlertReceiver] = []
+        for item in list.text?.lowercased() == "none" ? [] : Reader.items(list) {
+            let receiver = try receiver(item, reader)
+            guard !found.contains(where: { $0.id == receiver.id }) else {
+                throw ConfigurationProblem(
+                    line: item.line, "this receiver appears more than once", fix: "keep one of them")
+            }
+            guard found.count < Limits.alertReceiversMaximum else {
+                throw ConfigurationProblem(
+                    line: item.line, "there are more than \(Limits.alertReceiversMaximum) receivers",
+                    fix: "take some out")
+            }
+            found.append(receiver)
+        }
+        return found
+    }
+
+    private static func receiver(_ item: YAMLValue, _ reader: Reader) throws(ConfigurationProblem)
+        -> AlertReceiver
+    {
+        guard case .mapping(let pairs) = item.content else { return try hook(nil, item, reader) }
+        let named = pairs.compactMap { $0.key.text.flatMap(AlertReceiver.Form.init) }
+        let own = named.isEmpty ? mailKeys + ["token"] : named == [.mail] ? mailKeys : hookKeys
+        let values = try ConfigurationCompiler.uniqueKeys(
+            pairs, known: forms + own + ["only", "for"], what: "this receiver")
+        guard named.count == 1, let target = values[named[0].rawValue] else {
+            throw ConfigurationProblem(
+                line: item.line,
+                named.isEmpty ? "this receiver has no address" : "this entry has several receivers",
+                fix: named.isEmpty ? example : "begin each one with a dash")
+        }
+        var receiver =
+            named[0] == .mail
+            ? try mail(target, values["server"], reader) : try hook(named[0], target, reader)
+        for key in own where key != "server" {
+            guard let value = values[key] else { continue }
+            var text = key == "from" ? try reader.mailbox(value) : try reader.text(value, key)
+            if key == "tls" {
+                guard let isOn = ["true": true, "yes": true, "false": false, "no": false][text.lowercased()]
+                else {
+                    throw ConfigurationProblem(
+                        line: value.line, "tls is neither true nor false", fix: "write one of them")
+                }
+                text = "\(isOn)"
+            }
+            receiver.options[key] = text
+        }
+        guard (receiver.options["user"] == nil) == (receiver.options["password"] == nil) else {
+            throw ConfigurationProblem(line: item.line, "a login needs user and password", fix: "write both")
+        }
+        try filter(&receiver, values, reader)
+        return receiver
+    }
+
+    private static func filter(
+        _ receiver: inout AlertReceiver, _ values: [String: YAMLValue], _ reader: Reader
+    ) throws(ConfigurationProblem) {
+        let kinds = Trouble.Kind.allCases.map(\.rawValue)
+        for item in values["only"].map(Reader.items) ?? [] {
+            let kind = try reader.text(item, "only").lowercased()
+            guard kinds.contains(kind) else {
+                throw ConfigurationProblem(
+                    line: item.line, "\"\(kind)\" is no kind of alert",
+                    fix: "use \(kinds.joined(separator: ", "))")
+            }
+            receiver.kinds.append(kind)
+        }
+        for item in values["for"].map(Reader.items) ?? [] {
+            let name = MeshNames.dashed(try reader.text(item, "for"))
+            guard (try? IdentityPattern(parsing: name, namespace: "default", trustDomain: nil)) != nil else {
+                throw ConfigurationProblem(
+                    line: item.line, "\"\(name)\" names no workloads", fix: "write shop/web or shop/*")
+            }
+            receiver.names.append(name)
+        }
+    }
+
+    /// - Parameter form: nil for a bare address, whose server tells it.
+    private static func hook(
+        _ form: AlertReceiver.Form?, _ value: YAMLValue, _ reader: Reader
+    ) throws(ConfigurationProblem) -> AlertReceiver {
+        let address = try reader.address(value, "the address", schemes: ["https", "http"])
+        let known: [String: AlertReceiver.Form] = [
+            "ntfy.sh": .ntfy, "hooks.slack.com": .slack, "discord.com": .discord, "discordapp.com": .discord,
+        ]
+        let usual = known[AlertReceiver(.hook, address).server.lowercased()]
+        return AlertReceiver(form == .hook ? usual ?? .hook : form ?? usual ?? .hook, address)
+    }
+
+    private static func mail(
+        _ value: YAMLValue, _ server: YAMLValue?, _ reader: Reader
+    ) throws(ConfigurationProblem) -> AlertReceiver {
+        guard let server else {
+            throw ConfigurationProblem(
+                line: value.line, "mail needs a server", fix: "add server: smtps://mail.example.com")
+        }
+        let text = try reader.text(server, "server")
+        let whole = text.contains("://") ? text : (text.hasSuffix(":465") ? "smtps://" : "smtp://") + text
+        var receiver = AlertReceiver(
+            .mail, try Reader.checked(whole, "server", ["smtps", "smtp"], line: server.line))
+        for item in Reader.items(value) { receiver.recipients.append(try reader.mailbox(item)) }
+        guard !receiver.recipients.isEmpty else {
+            throw ConfigurationProblem(
+                line: value.line, "mail names nobody", fix: "write mail: ops@example.com")
+        }
+        return receiver
+    }
+
+    private struct Reader {
+        let variable: (String) -> String?
+
+        static func items(_ value: YAMLValue) -> [YAMLValue] {
+            if case .list(let items) = value.content { items } else { [value] }
+        }
+
+        func text(_ value: YAMLValue, _ key: String) throws(ConfigurationProblem) -> String {
+            guard var text = value.text, !value.isNull else {
+                throw ConfigurationProblem(
+                    line: value.line, "\(key) holds no text", fix: "write a single value")
+            }
+            if text.hasPrefix("${"), text.hasSuffix("}") {
+                let name = String(text.dropFirst(2).dropLast())
+                guard let found = variable(name) else {
+                    throw ConfigurationProblem(
+                        line: value.line, "the variable \(name) isn't set",
+                        fix: "export it, or write the value itself")
+                }
+                text = found
+            }
+            if key != "password" { text = SavedText.trimmed(text) }
+            guard !text.isEmpty, text.utf8.count <= 2_048,
+                !text.utf8.contains(where: { $0 < 32 || $0 == 127 })
+            else {
+                throw ConfigurationProblem(
+                    line: value.line, "\(key) is empty, has several lines, or more than 2,048 bytes",
+                    fix: "write one line")
+            }
+            return text
+        }
+
+        func address(_ value: YAMLValue, _ key: String, schemes: [String]) throws(ConfigurationProblem)
+            -> String
+        {
+            try Reader.checked(try text(value, key), key, schemes, line: value.line)
+        }
+
+        static func checked(_ text: String, _ key: String, _ schemes: [String], line: Int)
+            throws(ConfigurationProblem) -> String
+        {
+            guard !text.contains("${") else {
+                throw ConfigurationProblem(
+                    line: line, "\(key) holds a variable", fix: "let ${NAME} stand for all of it")
+            }
+            guard schemes.contains(where: { text.lowercased().hasPrefix($0 + "://") }),
+                !text.contains(where: \.isWhitespace),
+                AlertReceiver(.hook, text).endpoint != nil
+            else {
+                throw ConfigurationProblem(
+                    line: line, "\(key) is no URL of a server",
+                    fix: "write \(schemes[0])://HOST or \(schemes[1])://HOST:PORT, without spaces")
+            }
+            return text
+        }
+
+        func mailbox(_ value: YAMLValue) throws(ConfigurationProblem) -> String {
+            let text = try text(value, "a mail address")
+            guard text.split(separator: "@").count == 2,
+                text.allSatisfy({ $0.isASCII && !" <>,;\"".contains($0) })
+            else {
+                throw ConfigurationProblem(
+                    line: value.line, "\"\(text)\" is no mail address",
+                    fix: "write ops@example.com, or a list of such")
+            }
+            return text
+        }
+    }
+}

@@ -1,0 +1,72 @@
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+/// The file with `alerts:` among those that are applied.
+package struct AppliedAlerts {
+    package let source: String
+    package let receivers: [AlertReceiver]
+
+    package init(source: String, receivers: [AlertReceiver]) {
+        self.source = source
+        self.receivers = receivers
+    }
+
+    /// Before anything is changed.
+    package func refuse(_ place: MeshDirectories, isTrial: Bool) throws {
+        guard let runner = isTrial ? try RunnerClient.ofKept(place) : try RunnerClient.started(place),
+            StoredAlerts.isWithoutRight(try DomainHosts(runner, begins: !isTrial))
+        else { return }
+        throw Complaint(
+            "alerts are the whole domain's, and this host is no manager; nothing was changed",
+            fix: OperatingHosts.advice(runner.paths, or: "mesh trust operator-key"))
+    }
+
+    /// Waits until the living managers have them.
+    ///
+    /// - Returns: notes.
+    package func carryOut(_ place: MeshDirectories, isTrial: Bool, _ outcomes: inout ManagedOutcomes) throws
+        -> [String]
+    {
+        var stored = try StoredAlerts(place.paths)
+        let isSame = stored.settings.receivers == receivers
+        guard !isTrial else {
+            let list = receivers.isEmpty ? "nobody" : receivers.map(\.label).joined(separator: ", ")
+            outcomes.add(alerts: isSame ? "nothing changes" : "would go to \(list)")
+            return []
+        }
+        let runner = try RunnerClient.started(place)
+        let (paths, hosts) = (runner.paths, try DomainHosts(runner))
+        try hosts?.waitUntilHeard()
+        var settings = try StoredAlerts(paths).settings
+        if settings.receivers != receivers || settings.time.milliseconds == 0 {
+            (settings.receivers, settings.time) = (
+                receivers, max(WallTime.current(), settings.time + .milliseconds(1))
+            )
+            // The runner takes the last client for the author.
+            _ = try runner.list()
+            try KeyFiles.makeFolder(paths.alertsFolder)
+            try KeyFiles.replace(paths.alertSettingsFile, settings.encoded())
+        }
+        let deadline = monotonicMilliseconds() + 10_000
+        repeat {
+            _ = try runner.list()
+            usleep(20_000)
+            stored = try StoredAlerts(paths)
+        } while (stored.status.settingsTime < settings.time || !stored.status.behind.isEmpty)
+            && monotonicMilliseconds() < deadline
+        guard stored.status.settingsTime >= settings.time, stored.settings.receivers == receivers else {
+            throw Complaint(
+                "mesh-runner doesn't follow the alerts of \(source), or another host has just changed them",
+                fix: "see mesh alerts; after an upgrade, restart mesh-runner")
+        }
+        outcomes.add(alerts: stored.summary)
+        let behind = stored.status.behind.map { "note: \($0) hasn't got the alerts yet" }
+        return behind + stored.findings(hosts, isRunning: true).map { "note: alerts: \($0.text); \($0.fix)" }
+            + stored.emptyFilters(runner).map { "warning: alerts: \($0.text); \($0.fix)" }
+    }
+}

@@ -1,0 +1,202 @@
+// From compose files to workloads: a project, and what its services need before they can start.
+
+import Applications
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+package struct AppliedCompose {
+    package let plan: ComposePlan
+    /// The first of its files.
+    package let source: String
+    package private(set) var workloads: [AppliedWorkload] = []
+    /// Files that volumes name, and that aren't there.
+    package private(set) var missing: [ComposeFinding] = []
+    package let networks: SharedNetworks
+
+    /// - Parameters:
+    ///   - files: whole paths; a later file overrides those before it.
+    ///   - place: where kept specs lie.
+    ///   - runsCommands: whether the commands of secrets run now, so that a new value is a change.
+    package init(
+        _ files: [String], _ options: ComposeSelection, trustDomain: String?, place: MeshPaths,
+        runsCommands: Bool = false
+    ) throws {
+        let folder = ComposeFolder(files, isExact: !options.file.isEmpty)
+        source = folder.files[0]
+        do {
+            let surroundings = try folder.surroundings(options)
+            let project = try ComposeProject(folder.files, folder: folder.folder, surroundings)
+            let ports = ComposePorts(place, trustDomain: trustDomain)
+            plan = ComposePlan(
+                project, surroundings,
+                host: ComposeHost(
+                    freePort: ports.free, stateRelay: StateRelayProgram.command,
+                    trustDomain: trustDomain))
+        } catch {
+            throw ConfigurationFailure(
+                file: error.file ?? folder.files[0],
+                problems: [ConfigurationProblem(line: error.line, error.error)])
+        }
+        networks = try SharedNetworks(plan, in: place)
+        for workload in networks.workloads {
+            missing += AppliedCompose.missingFiles(of: workload, place)
+            workloads.append(
+                try AppliedWorkload(
+                    workload, called: "the service \(workload.service)", source: folder.files[0],
+                    folder: plan.project.folder, way: ", by a file in a volume"))
+        }
+        SharedVolumes.complete(&workloads, in: place)
+        if runsCommands, refusals.isEmpty {
+            for case .output(let command) in networks.workloads.flatMap(\.files).map(\.content) {
+                _ = try SecretSources.output(of: command)
+            }
+        }
+        GrantedFiles.mark(&workloads, in: place)
+    }
+
+    /// A device is never made, and in a domain it may be another host's.
+    private static func missingFiles(of workload: ComposeWorkload, _ paths: MeshPaths) -> [ComposeFinding] {
+        workload.hostPaths.compactMap { place in
+            let isDevice = Device.isHardware(place.path)
+            guard FileStatus(place.path) == nil, isDevice || !place.isMade,
+                !isDevice || DomainHosts.running(paths) == nil
+            else { return nil }
+            return ComposeFinding(
+                file: place.file, line: place.line, key: "services.\(workload.service)",
+                fate: .refused(
+                    "\(place.path) isn't there",
+                    fix: isDevice ? "attach that device, or take it out" : "make it, or correct its name"))
+        }
+    }
+
+    /// What keeps the project from being applied.
+    package var refusals: [ComposeFinding] { plan.findings.filter(\.isRefusal) + missing }
+
+    /// Complains of all of them at once.
+    package func refuse() throws(ConfigurationFailure) {
+        let problems = refusals.compactMap { finding -> ConfigurationProblem? in
+            guard case .refused(let what, let fix) = finding.fate else { return nil }
+            return ConfigurationProblem(
+                file: finding.file, line: finding.line,
+                ConfigurationError("\(finding.key): \(what)", fix: fix))
+        }
+        guard problems.isEmpty else {
+            throw ConfigurationFailure(file: plan.project.root.source.path, problems: problems)
+        }
+    }
+
+    /// Another project of the same name would lose its workloads to this one.
+    package func refuseStrangers(in paths: MeshPaths) throws(Complaint) {
+        for (name, spec) in kept(in: paths) where spec.source != source {
+            let isOfCompose = ComposeFolder.isNamed(String(spec.source.split(separator: "/").last ?? ""))
+            guard isOfCompose, FilePath.folder(of: spec.source) != plan.project.folder else { continue }
+            // The domain's project may have been applied on another host, from another folder.
+            let isOwn = StoredOrders.order(PlacementOrder.key(of: name), .domain, in: paths)?.spec == nil
+            // After the loss of that host its orders are signed here, and its file is gone.
+            guard isOwn || StoredOrders.isSignedHere(name, in: paths) && FileStatus(spec.source) != nil else {
+                continue
+            }
+            throw Complaint(
+                "\(spec.source) is a project called \(plan.namespace), too, and \(name) is its workload",
+                fix: "write another name: into one of them, or -p NAME", exitCode: 2)
+        }
+    }
+
+    private func kept(in paths: MeshPaths) -> [(WorkloadName, WorkloadSpec)] {
+        StoredOrders.specs(in: paths).filter { $0.key.namespace == plan.namespace }.sorted { $0.key < $1.key }
+            .map { ($0.key, $0.value) }
+    }
+
+    /// Services that were applied of the same file, and that it doesn't name any more.
+    package func leftovers(in paths: MeshPaths) -> [String] {
+        let names = Set(workloads.map(\.configuration.workload))
+        return kept(in: paths).filter { $0.1.source == source && !names.contains($0.0) }.map {
+            "\(source): note: \($0.0) stays, though the file doesn't name it any more; mesh rm \($0.0) ends it"
+        }
+    }
+
+    /// mesh's own settings that have no effect where or as they are written.
+    package var ignoredSettings: [FileNote] {
+        plan.findings.compactMap { finding in
+            guard case .ignored(let what, let fix) = finding.fate else { return nil }
+            let error = ConfigurationError("\(finding.key.prefix(200)) has no effect: \(what)", fix: fix)
+            return FileNote(finding.line, error, file: finding.file)
+        }
+    }
+
+    /// What is done otherwise than it is written, a line each.
+    package var notes: [String] {
+        let others = plan.findings.compactMap { finding -> String? in
+            // A service whose profile isn't chosen is no news.
+            guard case .otherwise(let how) = finding.fate, finding.key.count(where: { $0 == "." }) > 1 else {
+                return nil
+            }
+            return "\(finding.file):\(finding.line): note: \(finding.key): \(how)"
+        }
+        let unset = plan.project.missing.map { "\($0.file ?? ""):\($0.line): note: \($0.error)" }
+        return others + unset
+    }
+}
+
+/// Free ports of the host, which a workload keeps once it has them.
+final class ComposePorts {
+    private let place: MeshPaths
+    private let trustDomain: String?
+    private var taken: Set<ServicePort> = []
+
+    init(_ place: MeshPaths, trustDomain: String?) {
+        self.place = place
+        self.trustDomain = trustDomain
+    }
+
+    func free(_ workload: WorkloadName, _ wanted: Publication, _ range: ClosedRange<UInt16>) -> UInt16? {
+        if let kept = kept(workload, wanted, range) { return kept }
+        let isAny = range == 1...UInt16.max
+        // Zero has the kernel choose.
+        for port in isAny ? Array(repeating: 0, count: 16) : Array(range) {
+            guard let port = ComposePorts.bound(port, wanted),
+                taken.insert(ServicePort(port, wanted.port.protocol)).inserted
+            else { continue }
+            return port
+        }
+        return nil
+    }
+
+    private func kept(
+        _ workload: WorkloadName, _ wanted: Publication, _ range: ClosedRange<UInt16>
+    ) -> UInt16? {
+        guard let spec = StoredOrders.spec(of: workload, in: place),
+            let before = spec.readConfiguration(trustDomain: trustDomain)
+        else { return nil }
+        let same = (before.publish + spec.published).first {
+            $0.target == wanted.target && $0.port.protocol == wanted.port.protocol
+                && $0.address == wanted.address
+                && range.contains($0.port.port) && !taken.contains($0.port)
+        }
+        if let same { taken.insert(same.port) }
+        return same?.port.port
+    }
+
+    /// The port that could be taken just now; nil where somebody has it.
+    private static func bound(_ port: UInt16, _ wanted: Publication) -> UInt16? {
+        let type = wanted.port.protocol == .udp ? SOCK_DGRAM : SOCK_STREAM
+        let descriptor = socket(AF_INET, Int32(type.rawValue | SOCK_CLOEXEC.rawValue), 0)
+        guard descriptor >= 0 else { return nil }
+        defer { close(descriptor) }
+        var address = sockaddr_in()
+        address.sin_family = sa_family_t(AF_INET)
+        address.sin_port = port.bigEndian
+        address.sin_addr.s_addr = (wanted.address?.v4 ?? 0).bigEndian
+        var length = socklen_t(MemoryLayout<sockaddr_in>.size)
+        let isBound = withUnsafeMutablePointer(to: &address) {
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                bind(descriptor, $0, length) == 0 && getsockname(descriptor, $0, &length) == 0
+            }
+        }
+        return isBound ? UInt16(bigEndian: address.sin_port) : nil
+    }
+}

@@ -1,0 +1,86 @@
+// Images of workloads that are to be kept: here before anything is started, so that a name that is wrong changes nothing.
+
+import Applications
+import Glibc
+import HostClient
+import HostSupport
+import Images
+import Workloads
+
+package enum AppliedImages {
+    /// Brings those that aren't here, and takes over what each says of its own health.
+    ///
+    /// - Parameters:
+    ///   - pulls: else only those that are here are looked at.
+    ///   - isAnew: they have just been fetched anew.
+    package static func complete(
+        _ workloads: inout [AppliedWorkload], in paths: MeshPaths, pulls: Bool, isAnew: Bool = false
+    ) throws(Complaint) {
+        let store = ImageStore(paths: paths)
+        for index in workloads.indices {
+            let configuration = workloads[index].configuration
+            let updated = try updatedSpec(of: workloads[index], in: paths, isAnew: isAnew)
+            var digests = ImageDigests()
+            for settings in configuration.images {
+                let name = try ImageArgument.name(settings.name)
+                var health: HealthCheck?
+                if let updated, let digest = updated.images[name] {
+                    digests[name] = digest
+                    health = updated.healthOfImage ?? store.image(name, digest: digest)?.healthCheck
+                } else {
+                    let image =
+                        if let known = store.image(name) { known } else if pulls {
+                            try store.bringFromAnywhere(ImageSource(of: name), as: name)
+                        } else { StoredImage?.none }
+                    (digests[name], health) = (image?.digest, image?.healthCheck)
+                }
+                let first = workloads[index].compose?.members.first?.configuration ?? configuration
+                if settings.name == first.image.name, workloads[index].spec.health == nil,
+                    !workloads[index].isUnchecked
+                {
+                    workloads[index].spec.health = health
+                }
+                if let health { workloads[index].checkMembers(of: settings.name, by: health) }
+            }
+            workloads[index].spec.images = digests
+            if configuration.place.update.isSet { workloads[index].spec.orderImages() }
+        }
+    }
+
+    /// The standing spec, where `update:` has chosen its images. This host may have an older one under the name, or one that failed.
+    private static func updatedSpec(
+        of workload: AppliedWorkload, in paths: MeshPaths, isAnew: Bool
+    ) throws(Complaint) -> WorkloadSpec? {
+        guard workload.configuration.place.update.isSet else { return nil }
+        guard workload.compose?.services.allSatisfy({ $0.build == nil }) != false,
+            workload.compose?.pulling != .never
+        else {
+            throw Complaint(
+                "\(workload.spec.workload) has update, and its image doesn't come from a registry",
+                fix: "leave update out beside build and pull_policy: never", exitCode: 2)
+        }
+        guard !isAnew, workload.compose?.pulling != .always,
+            let standing = StoredOrders.spec(of: workload.spec.workload, in: paths),
+            standing.place.update.isSet
+        else { return nil }
+        return standing
+    }
+}
+
+extension AppliedWorkload {
+    /// Services in another one's network have the checks of their images, too.
+    fileprivate mutating func checkMembers(of image: String, by health: HealthCheck) {
+        for (member, var program) in zip(compose?.members ?? [], configuration.programs).dropFirst()
+        where program.image.name == image && !member.isUnchecked
+            && !spec.checks.contains(where: { $0.program == program.name })
+        {
+            program.health = health
+            if let checks = ProgramChecks(program) { spec.checks.append(checks) }
+        }
+    }
+}
+
+extension WorkloadSpec {
+    /// Its check, where that is the image's and not the file's.
+    package var healthOfImage: HealthCheck? { typed?.health == nil ? health : nil }
+}

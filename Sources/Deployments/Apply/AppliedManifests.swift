@@ -1,0 +1,152 @@
+// From Kubernetes' manifests to workloads.
+
+import Applications
+import ConfigFiles
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+package struct AppliedManifests {
+    let files: [String]
+    package let plan: ManifestPlan
+    package private(set) var workloads: [AppliedWorkload] = []
+    /// Folders and files of the host's that volumes name, and that aren't there.
+    private(set) var missing: [ComposeFinding] = []
+
+    /// - Parameters:
+    ///   - files: whole paths, whose objects know each other.
+    ///   - namespace: of objects that name none.
+    ///   - place: where kept specs lie.
+    package init(_ files: [String], namespace: String, trustDomain: String?, place: MeshPaths) throws {
+        self.files = files
+        var documents: [ComposeValue] = []
+        do throws(FileNote) {
+            for file in files { documents += try AppliedManifests.documents(file) }
+        } catch {
+            throw ConfigurationFailure(
+                file: error.file ?? files[0], problems: [ConfigurationProblem(line: error.line, error.error)])
+        }
+        let ports = ComposePorts(place, trustDomain: trustDomain)
+        plan = ManifestPlan(
+            documents, namespace: namespace, relay: StateRelayProgram.command, freePort: ports.free)
+        let generated = Dictionary(grouping: plan.files, by: \.namespace).mapValues { files in
+            Set(files.map { String($0.path.prefix { $0 != "/" }) })
+        }
+        for workload in plan.workloads {
+            missing += workload.hostPaths.filter { !$0.isMade && FileStatus($0.path) == nil }.map { place in
+                ComposeFinding(
+                    file: place.file, line: place.line, key: workload.service,
+                    fate: .refused(
+                        "\(place.path) isn't there", fix: "make it, or write type: DirectoryOrCreate"))
+            }
+            var applied = try AppliedWorkload(
+                workload, called: workload.service, source: workload.file,
+                folder: FilePath.folder(of: workload.file), way: ": mount a ConfigMap in place of env")
+            applied.generatedVolumes = generated[applied.spec.workload.namespace] ?? []
+            workloads.append(applied)
+        }
+    }
+
+    /// Whether a file is of Kubernetes: by its text, since templates that aren't rendered are no YAML.
+    package static func isOne(_ bytes: [UInt8]) -> Bool {
+        guard let text = try? SavedText.utf8(bytes) else { return false }
+        // Old line ends, too, which YAML knows.
+        let lines = text.split { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }
+        func hasKey(_ key: String) -> Bool {
+            lines.contains { $0.starts(with: "\(key):".utf8) || $0.starts(with: "\"\(key)\":".utf8) }
+        }
+        if hasKey("apiVersion"), hasKey("kind") { return !hasKey("mesh") }
+        let isJSON = text.first { !" \t\r\n".utf8.contains($0) } == UInt8(ascii: "{")
+        return isJSON && text.contains(Array("\"apiVersion\"".utf8)) && text.contains(Array("\"kind\"".utf8))
+    }
+
+    package static func isOne(path: String) -> Bool {
+        (try? FileContent.read(path, atMost: Limits.composeFileBytesMaximum)).map(isOne) ?? false
+    }
+
+    private static func documents(_ path: String) throws(FileNote) -> [ComposeValue] {
+        let source = ComposeSource(path: path, folder: FilePath.folder(of: path))
+        let bytes: [UInt8]
+        do throws(Complaint) {
+            bytes = try SOPSFile.plain(
+                try FileContent.read(path, atMost: Limits.composeFileBytesMaximum + 1), at: path)
+        } catch { throw FileNote(1, ConfigurationError(error.what, fix: error.fix), file: path) }
+        let text = String(decoding: (try? SavedText.utf8(bytes)) ?? bytes, as: UTF8.self)
+        if let line = ManifestText.templateLine(in: text),
+            case .refused(let what, let fix) = ManifestText.unrendered
+        {
+            throw FileNote(line, ConfigurationError(what, fix: fix), file: path)
+        }
+        do throws(FileNote) { return try ComposeDocument.readAll(bytes, source) } catch {
+            // What other engines have left out is no YAML either.
+            let lines = text.lines
+            guard lines.indices.contains(error.line - 1), lines[error.line - 1].contains("{{"),
+                case .refused(let what, let fix) = ManifestText.unrendered
+            else { throw error }
+            throw FileNote(error.line, ConfigurationError(what, fix: fix), file: path)
+        }
+    }
+
+    package var findings: [ComposeFinding] { plan.findings + missing }
+
+    /// What keeps the manifests from being applied.
+    package var refusals: [ComposeFinding] { findings.filter(\.isRefusal) }
+
+    /// Complains of all refusals at once, or writes what volumes consist of.
+    ///
+    /// - Parameter isTrial: nothing is written.
+    package func prepare(in paths: MeshPaths, isTrial: Bool) throws {
+        let problems = refusals.compactMap { finding -> ConfigurationProblem? in
+            guard case .refused(let what, let fix) = finding.fate else { return nil }
+            return ConfigurationProblem(
+                file: finding.file, line: finding.line,
+                ConfigurationError("\(finding.key): \(what)", fix: fix))
+        }
+        guard problems.isEmpty else { throw ConfigurationFailure(file: files[0], problems: problems) }
+        guard !isTrial else { return }
+        for file in plan.files { try AppliedManifests.write(file, in: paths) }
+    }
+
+    /// In a volume, whose folders any user of an image may enter.
+    private static func write(_ file: ManifestFile, in paths: MeshPaths) throws(Complaint) {
+        let place = paths.volumeFolder(file.path, of: file.namespace)
+        var parent = FilePath.folder(of: paths.volumeFolder("x", of: file.namespace))
+        try PrivateFolder.make(parent, in: paths)
+        for part in file.path.split(separator: "/").dropLast() {
+            parent += "/\(part)"
+            if mkdir(parent, 0o755) == 0 { chmod(parent, 0o755) }
+            guard FileStatus(parent, followsLink: false)?.isFolder != true else { continue }
+            throw Complaint("\(parent) is no directory", fix: "mesh volume remove it")
+        }
+        let draft = "\(place).\(getpid())"
+        let target = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
+        defer { if target >= 0 { close(target) } }
+        guard target >= 0, writeAll(target, file.bytes), fchmod(target, 0o444) == 0, fsync(target) == 0,
+            Durable.rename(draft, to: place)
+        else {
+            let code = errno
+            unlink(draft)
+            throw Complaint("\(place) can't be written: \(errorText(code))", fix: "check its directory")
+        }
+    }
+
+    /// What is done otherwise than it is written: the first line of each sort, and how many there are.
+    package var notes: [String] {
+        var sorts: [(how: String, first: ComposeFinding, count: Int)] = []
+        for finding in plan.findings {
+            guard case .otherwise(let how) = finding.fate else { continue }
+            if let index = sorts.firstIndex(where: { $0.how == how }) {
+                sorts[index].count += 1
+            } else {
+                sorts.append((how, finding, 1))
+            }
+        }
+        return sorts.map { how, first, count in
+            "\(first.file):\(first.line): note: \(first.key): \(how)" + (count > 1 ? " (\(count) times)" : "")
+        }
+    }
+}

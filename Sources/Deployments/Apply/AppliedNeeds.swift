@@ -1,0 +1,67 @@
+// What applied workloads need of each other, and of those that are kept already.
+
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Workloads
+
+package struct AppliedNeeds {
+    /// Needs that nothing meets yet, a line each.
+    package private(set) var notes: [String] = []
+
+    /// Refuses what could never start.
+    package init(_ applied: [AppliedWorkload], in paths: MeshPaths) throws(Complaint) {
+        var specs = StoredOrders.specs(in: paths)
+        for workload in applied { specs[workload.spec.workload] = workload.spec }
+        if let circle = Need.circle(among: specs.mapValues(\.needs)) {
+            let way = (circle + [circle[0]]).map(\.description).joined(separator: " needs ")
+            throw Complaint(
+                "\(way), so that none of them could ever start", fix: "take one of these needs out",
+                exitCode: 2)
+        }
+        for spec in applied.map(\.spec) {
+            for need in spec.needs {
+                guard let other = specs[need.workload] else {
+                    notes.append(
+                        "\(spec.source): note: \(spec.workload) waits \(need.wording), which neither these files "
+                            + "nor earlier ones name")
+                    continue
+                }
+                if need.condition == .healthy, !other.isOutline, other.health == nil, other.checks.isEmpty,
+                    !applied.contains(where: {
+                        $0.spec.workload == need.workload && $0.configuration.isChecked
+                    }),
+                    !AppliedNeeds.isUnknown(need.workload, applied, paths)
+                {
+                    let isService = applied.contains {
+                        $0.spec.workload == need.workload && $0.compose != nil
+                    }
+                    throw AppliedNeeds.complaint(
+                        spec, need, "it has no health check",
+                        "add \(isService ? "healthcheck: to it in" : "health: to") \(other.source)")
+                }
+                if need.condition == .completed, other.restart == .always {
+                    throw AppliedNeeds.complaint(
+                        spec, need, "it is started again after each end",
+                        "add restart: on-failure to \(other.source)")
+                }
+            }
+        }
+    }
+
+    /// Whether its image may have a check of its own, and isn't here yet.
+    private static func isUnknown(
+        _ name: WorkloadName, _ applied: [AppliedWorkload], _ paths: MeshPaths
+    ) -> Bool {
+        let image = applied.first { $0.spec.workload == name }?.configuration.image.name ?? ""
+        guard !image.isEmpty, let name = try? ImageName(parsing: image) else { return false }
+        return ImageStore(paths: paths).image(name) == nil
+    }
+
+    private static func complaint(_ spec: WorkloadSpec, _ need: Need, _ why: String, _ fix: String)
+        -> Complaint
+    {
+        Complaint("\(spec.source): \(spec.workload) waits \(need.wording), and \(why)", fix: fix, exitCode: 2)
+    }
+}

@@ -1,0 +1,135 @@
+// From the files of other tools to workloads: what their readers found, as a config of mesh's own.
+
+import Applications
+import ConfigFiles
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+package struct AppliedPrograms {
+    package let path: String
+    /// As its user called it, where that is a link.
+    package var name: String?
+    /// The folder that the file lies in.
+    package let folder: String
+
+    package init(path: String, name: String? = nil, folder: String) {
+        self.path = path
+        self.name = name
+        self.folder = folder
+    }
+
+    /// Nil where the file is none of those.
+    package func read(_ bytes: [UInt8]) throws -> [AppliedWorkload]? {
+        guard let text = (try? SavedText.utf8(bytes)).map({ String(decoding: $0, as: UTF8.self) }) else {
+            return nil
+        }
+        let holder = [ProgramSearch.own("mesh-runner") ?? "mesh-runner", "hold", "--"]
+        do {
+            if ServiceReader.isOne(text) {
+                let unit = String(
+                    path[(path.lastIndex(of: "/").map(path.index(after:)) ?? path.startIndex)...])
+                let program = try ServiceReader.read(
+                    text, unit: unit, folder: folder, host: AppliedPrograms.host(), holder: holder)
+                return [try workload(program, namespace: "default")]
+            }
+            if InitScript.isOne(text) {
+                let program = InitScript.read(path: path, host: AppliedPrograms.host(), holder: holder)
+                return [try workload(program, namespace: "default")]
+            }
+            guard Procfile.isNamed(path) || Procfile.isNamed(self.name ?? "") else {
+                try refuseNameless(text)
+                return nil
+            }
+            let programs = try Procfile.read(try ComposeFolder.text(path) ?? text, variables: try variables())
+            let name = folder.split(separator: "/").last.map(String.init) ?? "default"
+            return try programs.map { try workload($0, namespace: ProgramName.label(name)) }
+        } catch let note as FileNote {
+            throw ConfigurationFailure(
+                file: note.file ?? path, problems: [ConfigurationProblem(line: note.line, note.error)])
+        }
+    }
+
+    /// A workload's file would be told that it begins wrongly.
+    private func refuseNameless(_ text: String) throws(FileNote) {
+        let isOther =
+            path.hasSuffix(".yaml") || path.hasSuffix(".yml")
+            || ConfigurationKind(Array(text.utf8)) != .workload
+        guard !isOther, Procfile.looksLikeOne(text),
+            !text.lines.contains(where: { $0.hasPrefix("workload:") })
+        else { return }
+        throw FileNote(
+            1, "its lines are those of a Procfile, and its name isn't",
+            fix: "call it Procfile, or Procfile.NAME, if a shell is to run them")
+    }
+
+    /// Of the folder's `.env`.
+    private func variables() throws -> [String] {
+        try ComposeFolder.text(folder + "/.env").map(VariablesFile.read) ?? []
+    }
+
+    private static func host() -> HostFacts {
+        let entry = getpwuid(geteuid())
+        return HostFacts(
+            hostName: ownHostName(),
+            userName: entry.map { String(cString: $0.pointee.pw_name) } ?? "\(geteuid())", userID: geteuid(),
+            home: entry.map { String(cString: $0.pointee.pw_dir) } ?? "/",
+            read: { path in
+                // One more byte tells a file that is too long.
+                guard let bytes = try? FileContent.read(path, atMost: Limits.configurationBytesMaximum + 1)
+                else {
+                    return nil
+                }
+                guard bytes.count <= Limits.configurationBytesMaximum else { return bytes }
+                return (try? SavedText.utf8(bytes)) ?? bytes
+            }, list: entries(of:))
+    }
+
+    private func workload(_ program: PlannedProgram, namespace: String) throws -> AppliedWorkload {
+        func setting(_ key: String) -> String? { program.settings.last { $0.key == key }?.value }
+        var configuration = WorkloadConfiguration(
+            workload: try WorkloadName(
+                namespace: setting("namespace") ?? namespace,
+                name: setting("workload") ?? ProgramName.label(program.name)))
+        configuration.isNamed = true
+        configuration.command = program.command
+        configuration.restart = program.restart
+        let names = ConfigurationNames(
+            namespace: configuration.workload.namespace, trustDomain: TrustFiles.ownDomain(.current()))
+        var settings = program.settings
+        if let user = program.user { settings.append(.init(key: "user", value: user, line: 1)) }
+        for setting in settings where setting.key != "namespace" && setting.key != "workload" {
+            try set(setting, names, &configuration)
+        }
+        if let contradiction = configuration.contradictions().first {
+            throw FileNote(1, contradiction.error.what, fix: contradiction.error.fix)
+        }
+        var workload = AppliedWorkload(configuration, source: path, folder: program.folder ?? folder)
+        workload.spec.environment = program.environment
+        workload.spec.patience = program.patience
+        workload.spec.preparation = program.preparation
+        workload.notes = program.notes.map { ConfigurationProblem(file: $0.file, line: $0.line, $0.error) }
+        return workload
+    }
+
+    private func set(
+        _ setting: PlannedProgram.Setting, _ names: ConfigurationNames,
+        _ configuration: inout WorkloadConfiguration
+    ) throws {
+        guard let key = ConfigurationKey.named(setting.key), key.form != .command, key.form != .programs,
+            key.form != .schema
+        else {
+            throw FileNote(
+                setting.line, "\(setting.key) is no key of mesh's", fix: "use those of docs/CONFIGURATION.md")
+        }
+        for value in key.isList ? setting.value.split(separator: " ").map(String.init) : [setting.value] {
+            do throws(ConfigurationError) {
+                try key.read(value, names, &configuration)
+            } catch { throw FileNote(setting.line, "\(setting.key): \(error.what)", fix: error.fix) }
+        }
+    }
+}

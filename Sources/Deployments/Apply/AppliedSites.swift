@@ -1,0 +1,230 @@
+// `mesh apply`'s part in sites: it completes them for their orders, and waits until they are served.
+
+import Applications
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Primitives
+import Sites
+import Workloads
+
+package enum AppliedSites {
+    private static let patienceMilliseconds = 60_000
+    /// The agent looks again within this time, and may find a problem mended.
+    private static let graceMilliseconds = 4_000
+
+    /// Gives each site its port, files and password hashes, and lets `mesh/sites` call the workloads.
+    package static func complete(_ applied: [AppliedWorkload], _ place: MeshDirectories) throws
+        -> [AppliedWorkload]
+    {
+        var workloads = applied
+        var routes: [SitePlan.Route] = []
+        for (index, workload) in applied.enumerated() where !workload.spec.place.sites.isEmpty {
+            let sites = try workload.spec.place.sites.compactMap { site -> Site? in
+                do { return try completed(site, of: workload, place.paths) } catch {
+                    let complaint = Complaint(error)
+                    try refuse(workload, "the site \(site.names[0]): \(complaint.what)", fix: complaint.fix)
+                    return site.isGuarded ? site.closed : nil
+                }
+            }
+            workloads[index].spec.place.sites = sites
+            routes += sites.map { SitePlan.Route(workload: workload.spec.workload, scope: .host, site: $0) }
+        }
+        guard !routes.isEmpty else { return workloads }
+        let names = Set(applied.map(\.spec.workload))
+        let standing = try RunnerClient.ofKept(place).map { try SitePlan.standing($0).routes } ?? []
+        routes = standing.filter { !names.contains($0.workload) } + routes
+        for conflict in SitePlan(routes).conflicts {
+            guard let index = workloads.firstIndex(where: { $0.spec.workload == conflict.workload }) else {
+                continue
+            }
+            try refuse(workloads[index], conflict.complaint.what, fix: conflict.complaint.fix)
+            // Its order would take the name from the other one, if its own name comes first.
+            if !names.contains(conflict.other) {
+                workloads[index].spec.place.sites = workloads[index].spec.place.sites.compactMap { site in
+                    site != conflict.site ? site : site.isGuarded ? site.closed : nil
+                }
+            }
+        }
+        for call in routes.filter({ !$0.site.isClosed }).flatMap({ [$0.call, $0.login].compactMap { $0 } }) {
+            guard let index = workloads.firstIndex(where: { $0.spec.workload == call.target }),
+                let port = call.port
+            else { continue }
+            workloads[index].configuration.accept(
+                .sites, for: [Publication(port: ServicePort(port, .tcp), target: port)])
+        }
+        return workloads
+    }
+
+    private static func refuse(_ workload: AppliedWorkload, _ what: String, fix: String) throws {
+        let complaint = Complaint("\(workload.spec.workload): \(what)", fix: fix, exitCode: 2)
+        guard workload.hasIngress else { throw complaint }
+        StandardError.write("note: a rule of an Ingress isn't served: \(complaint)\n")
+    }
+
+    private static func completed(_ given: Site, of workload: AppliedWorkload, _ paths: MeshPaths) throws
+        -> Site
+    {
+        var site = given
+        site.port = try site.port ?? port(of: workload, paths)
+        site.passwords = try site.passwords.map { try SitePassword.hashed($0, for: workload.spec.workload) }
+        let source = workload.compose?.file ?? workload.spec.source
+        for (key, path) in site.files where site.contents[key] == nil {
+            let folder = source.lastIndex(of: "/").map { source[...$0] } ?? ""
+            let bytes = try FileContent.read(path.hasPrefix("/") ? path : folder + path, atMost: 65_537)
+            guard bytes.count <= 65_536 else {
+                throw Complaint("\(path) has more than 64 KiB", fix: "name a PEM file")
+            }
+            // Editors add a byte order mark, and Windows other line ends.
+            site.contents[key] = String(decoding: bytes.filter { $0 != 13 && $0 < 128 }, as: UTF8.self)
+        }
+        for key in ["certificate", "trust"]
+        where site.contents[key].map({ CertificateFacts(pem: $0) == nil }) == true {
+            throw Complaint("\(site.files[key] ?? key) holds no certificate", fix: "name a PEM file")
+        }
+        try checkOwnCertificate(of: site, paths)
+        return site
+    }
+
+    /// Caddy would refuse its whole config for one bad pair.
+    private static func checkOwnCertificate(of site: Site, _ paths: MeshPaths) throws {
+        guard let certificate = site.contents["certificate"], let key = site.contents["key"],
+            let facts = CertificateFacts(pem: certificate)
+        else { return }
+        let (file, keyFile) = (site.files["certificate"] ?? "", site.files["key"] ?? "")
+        if let name = site.names.first(where: { !facts.covers($0) }) {
+            throw Complaint(
+                "\(file) is for \(facts.names.isEmpty ? "no name" : facts.names.prefix(5).joined(separator: ", ")), not for \(name)",
+                fix: "name another file, with the site's own certificate first")
+        }
+        let scratch = try ScratchFolder(paths)
+        let wanted = try SiteTool.openSSL([
+            "x509", "-pubkey", "-noout", "-in", try scratch.write(certificate, to: "certificate"),
+        ])
+        let found = try? SiteTool.openSSL([
+            "pkey", "-pubout", "-passin", "pass:", "-in", try scratch.write(key, to: "key"),
+        ])
+        guard found == wanted else {
+            throw Complaint(
+                "\(keyFile) isn't the key of \(file)", fix: "name its key, as PEM and without a passphrase")
+        }
+    }
+
+    /// By the first of these that names any: `serves`, `publish`, `health`, the image.
+    private static func port(of workload: AppliedWorkload, _ paths: MeshPaths) throws -> UInt16 {
+        let configuration = workload.configuration
+        var checked: [UInt16] = []
+        if case .probe(let probe)? = configuration.health?.test { checked = [probe.port] }
+        let image = (try? ImageArgument.name(configuration.image.name)).flatMap {
+            ImageStore(paths: paths).image($0)
+        }
+        let hints = [
+            configuration.serves.filter { $0 != .any && $0.protocol == .tcp }.map(\.port),
+            configuration.publish.filter { $0.port.protocol == .tcp && $0.callee == nil }.map(\.target),
+            checked,
+            (image?.ports ?? []).filter { !$0.hasSuffix("/udp") }.compactMap {
+                UInt16($0.prefix { $0 != "/" })
+            },
+        ]
+        let ports = Set(hints.first { !$0.isEmpty } ?? [])
+        // A trial doesn't fetch the image.
+        if ports.contains(80) || ports.isEmpty && image == nil && !configuration.image.name.isEmpty {
+            return 80
+        }
+        guard let only = ports.first, ports.count == 1 else {
+            throw Complaint(
+                ports.isEmpty
+                    ? "the program's port isn't known"
+                    : "the program has the ports \(ports.sorted().map { "\($0)" }.joined(separator: ", "))",
+                fix: "write site: {name: NAME, port: \(ports.min() ?? 8_080)}")
+        }
+        return only
+    }
+
+    // MARK: Waiting
+
+    /// Adds a line for each site. A certificate that has failed before is tried again at once.
+    package static func report(
+        _ workloads: [AppliedWorkload], _ paths: MeshPaths, _ outcomes: inout ManagedOutcomes
+    )
+        throws
+    {
+        let names = Set(workloads.filter { !$0.spec.place.sites.isEmpty }.map(\.spec.workload))
+        guard !names.isEmpty, let runner = try RunnerClient(paths) else { return }
+        let lenient = Set(workloads.filter(\.hasIngress).map(\.spec.workload))
+        var report = try SiteReport(runner)
+        try report.request(
+            report.rows.filter { names.contains($0.route.workload) && $0.state.problem != nil },
+            isForced: false)
+        let rows = try report.wait(grace: graceMilliseconds, patience: patienceMilliseconds) {
+            names.contains($0.route.workload)
+        }
+        for (workload, rows) in Dictionary(grouping: rows, by: \.route.workload).sorted(by: {
+            $0.key < $1.key
+        }) {
+            for (state, rows) in SiteReport.grouped(rows) {
+                let addresses = SiteReport.addresses(rows)
+                switch state {
+                case .served, .endangered: outcomes.add(workload, "is served at \(addresses)")
+                case .stopped: continue
+                case .waiting:
+                    outcomes.add(workload, "waits for the certificate of \(addresses); see mesh site list")
+                case .failed(let why) where lenient.contains(workload):
+                    outcomes.add(workload, "isn't served at \(addresses): \(why)")
+                case .failed(let why):
+                    outcomes.fail(workload, "isn't served at \(addresses): \(why.what)", fix: why.fix)
+                }
+            }
+        }
+        let networks = rows.flatMap(\.route.site.from)
+        if let unseen = networks.first(where: {
+            ($0.address.v4 ?? 0x7F00_0001) >> 24 == 127
+        }) {
+            StandardError.write(
+                "note: from: \(unseen) lets nobody in, since sites don't see addresses of IPv6 or the loopback\n"
+            )
+        }
+        for (host, why) in report.status?.others.sorted(by: { $0.key < $1.key }) ?? [] {
+            StandardError.write(Table.visible("note: \(host) doesn't serve all sites: \(why)") + "\n")
+        }
+    }
+}
+
+extension AppliedWorkload {
+    /// Manifests apply whether or not their Ingress can be served, as they did in earlier releases.
+    fileprivate var hasIngress: Bool { compose?.service.contains("/") == true }
+}
+
+/// Orders carry bcrypt hashes, which the system's libcrypt makes.
+enum SitePassword {
+    private typealias Salting =
+        @convention(c) (UnsafePointer<CChar>, UInt, UnsafePointer<UInt8>, Int32) -> UnsafePointer<CChar>?
+    private typealias Hashing =
+        @convention(c) (UnsafePointer<CChar>, UnsafePointer<CChar>) -> UnsafePointer<CChar>?
+
+    /// `USER:HASH`. The salt follows from the names, so that an unchanged file changes nothing.
+    static func hashed(_ entry: String, for workload: WorkloadName) throws -> String {
+        let user = entry.prefix { $0 != ":" }
+        let password = String(entry.dropFirst(user.count + 1))
+        if password.hasPrefix("$2"), password.utf8.count == 60 { return entry }
+        guard !["$2a$", "$2b$", "$2y$", "$apr1$", "$5$", "$6$", "{SHA}"].contains(where: password.hasPrefix)
+        else {
+            throw Complaint(
+                "the password of \(user) is a hash, but no whole one of bcrypt",
+                fix: "write the password itself, or the line of htpasswd -nB; compose needs $$ for each $")
+        }
+        let seed = Array(SHA256.hash(Array("\(workload) \(user)".utf8)).prefix(16))
+        guard let library = dlopen("libcrypt.so.1", RTLD_NOW), let salting = dlsym(library, "crypt_gensalt"),
+            let hashing = dlsym(library, "crypt"),
+            let salt = unsafeBitCast(salting, to: Salting.self)("$2b$", 10, seed, 16),
+            let hash = unsafeBitCast(hashing, to: Hashing.self)(password, salt).map({ String(cString: $0) }),
+            hash.hasPrefix("$2b$")
+        else {
+            throw Complaint(
+                "libcrypt makes no bcrypt hashes here", fix: "write the result of caddy hash-password")
+        }
+        return "\(user):\(hash)"
+    }
+}

@@ -1,0 +1,36 @@
+// From what a compose file or a manifest comes to, to a spec for the runner.
+
+import Applications
+import ConfigFiles
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+extension AppliedWorkload {
+    /// - Parameters:
+    ///   - name: what the file calls it, for a message.
+    ///   - way: how its settings can be shortened.
+    init(
+        _ workload: ComposeWorkload, called name: String, source: String, folder: String, way: String
+    ) throws(ConfigurationFailure) {
+        let count = YAMLText.file(workload.configuration).utf8.count
+        guard count <= Limits.configurationBytesMaximum else {
+            throw ConfigurationFailure(
+                file: workload.file,
+                problems: [
+                    ConfigurationProblem(
+                        line: workload.line, "\(name) has \(count) bytes of settings",
+                        fix: "keep them within \(Limits.configurationBytesMaximum)\(way)")
+                ])
+        }
+        self.init(workload.configuration, source: source, folder: folder)
+        spec.preparation.limits = workload.limits
+        generatedVolumes = Set(workload.files.map(\.name))
+        spec.labels = workload.labels
+        spec.networks = workload.networks
+        if let patience = workload.patience { spec.patience = patience }
+        (compose, isUnchecked) = (workload, workload.isUnchecked)
+    }
+}

@@ -1,0 +1,319 @@
+// `mesh apply`: an order for each workload, and the wait until it runs.
+//
+// The orders are the domain's where this host may operate it for that name, and else for this host alone.
+
+import Applications
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Placement
+import Primitives
+import Volumes
+import Workloads
+
+package struct Deployment {
+    private struct Step {
+        let scope: OrderScope
+        let spec: WorkloadSpec
+        let turn: UInt64
+        let change: SpecChange
+        /// Whether the order that holds says the same, and isn't stopped.
+        let isSame: Bool
+        /// The former order, where it works and can come back should the new version fail.
+        var fallback: PlacementOrder.Subject?
+
+        var subject: PlacementOrder.Subject { .run(spec, isStopped: false, turn: turn) }
+        var name: WorkloadName { spec.workload }
+        var isDoor: Bool { IdentityPattern.meshOwn.matches(name) }
+    }
+
+    package private(set) var notes: [String] = []
+    private var steps: [Step] = []
+    /// Doors of ports that their workloads publish no more, or themselves.
+    private var formerDoors: [(name: WorkloadName, scope: OrderScope)] = []
+    /// None in a trial where nothing is kept yet.
+    private var hosts: [OrderScope: DomainHosts] = [:]
+    private let trustDomain: String?
+    /// Their orders are sent again, even if nothing has changed.
+    private var orphans: Set<WorkloadName> = []
+
+    /// Whether something is to come back after a reboot that wasn't before.
+    package var isNew: Bool { steps.contains { $0.change == .new || $0.scope == .domain } }
+
+    /// - Parameters:
+    ///   - isTrial: nothing is started or changed for it.
+    ///   - hasGuests: others were just invited, and will take part.
+    package init(
+        _ workloads: [AppliedWorkload], _ place: MeshDirectories, trustDomain: String?, isTrial: Bool,
+        hasGuests: Bool
+    ) throws {
+        self.trustDomain = trustDomain
+        if let runner = isTrial ? try RunnerClient.ofKept(place) : try RunnerClient.started(place) {
+            hosts[.host] = DomainHosts(own: runner)
+            hosts[.domain] = try DomainHosts(runner, begins: !isTrial, hasGuests: hasGuests)
+        }
+        // `OwnedNames` has refused the others, where the domain has them.
+        let names = workloads.map(\.spec.workload)
+        let operated = Set(names.filter { hosts[.domain]?.mayOperate($0) == true })
+        noteOwn(names.filter { !operated.contains($0) })
+        var shared: [WorkloadName: PlacementOrder.Subject] = [:]
+        if let domain = hosts[.domain], !operated.isEmpty {
+            try domain.waitUntilHeard()
+            try domain.waitForNewHosts()
+            if let note = try SealChecks.note(of: operated, domain) { notes.append(note) }
+            let needed = workloads.filter { operated.contains($0.spec.workload) }.flatMap(\.spec.needs)
+            let sharing = try Sharing(operated.union(needed.map(\.workload)), with: domain)
+            if let name = sharing.doubles.first(where: operated.contains) {
+                throw Complaint(
+                    "this host keeps \(name) alone, beside the one that the domain runs; nothing was changed",
+                    fix: "end the one here first: mesh rm \(name)")
+            }
+            if isTrial { shared = sharing.subjects } else { try sharing.carryOut() }
+        }
+        if !operated.isEmpty { orphans = try hosts[.domain]?.orphans() ?? [] }
+        var homes = VolumeHomes(
+            standing: try hosts[.domain]?.placed().works ?? [], applied: workloads.map(\.dataVolumes))
+        var keys = BackupKeyChoice(applied: workloads.map(\.spec), place.paths)
+        for var workload in Need.sorted(workloads, by: \.spec) {
+            let name = workload.spec.workload
+            let scope: OrderScope = operated.contains(name) ? .domain : .host
+            let standing = try hosts[scope]?.order(of: name)?.spec ?? hosts[.host]?.order(of: name)?.spec
+            if let standing { noteCoveredVolumes(of: standing, by: workload, place.paths) }
+            try keys.settle(&workload.spec, after: standing, isTrial: isTrial)
+            let parts = AppliedPlaces.parts(of: workload, after: standing, in: scope, place.paths)
+            for part in parts {
+                let former =
+                    try shared[part.spec.workload] ?? hosts[scope]?.order(of: part.spec.workload)?.subject
+                steps.append(try step(part, after: former, in: scope, &homes))
+            }
+            // Beside a gateway a former door is passed over, and is there for a way back.
+            if parts.count == 1, parts[0].spec.published.isEmpty,
+                try hosts[scope]?.order(of: name.door)?.spec != nil
+            {
+                formerDoors.append((name.door, scope))
+            }
+        }
+    }
+
+    /// Standing orders with newer images.
+    package init(updating specs: [WorkloadSpec], _ domain: DomainHosts) throws {
+        (trustDomain, hosts[.host]) = (nil, DomainHosts(own: domain.runner))
+        hosts[domain.scope] = domain
+        for spec in Need.sorted(specs, by: { $0 }) {
+            guard case .run(let old, false, let turn)? = try domain.order(of: spec.workload)?.subject else {
+                continue
+            }
+            var step = Step(
+                scope: domain.scope, spec: spec, turn: turn, change: .restart(["its image"]), isSame: false)
+            step.fallback = try fallback(of: step, to: old)
+            steps.append(step)
+        }
+    }
+
+    /// A mount at the path of an image's volume hides the data that the instances have there.
+    private mutating func noteCoveredVolumes(
+        of former: WorkloadSpec, by workload: AppliedWorkload, _ paths: MeshPaths
+    ) {
+        let mounts = workload.configuration.images.flatMap(\.volumes)
+        let shared = workload.compose?.imageVolumes.map(\.target) ?? []
+        guard let before = former.typed, mounts != before.images.flatMap(\.volumes) else { return }
+        for case .declaredByImage(let target) in UnnamedMount.all(of: before, former.images, paths)
+        where mounts.contains(where: { $0.target == target }) && !shared.contains(target) {
+            notes.append(
+                "warning: \(former.workload): the new mount at \(target) hides the data that it had there; mesh rollback"
+                    + " returns to it, and mesh rm sets it aside (docs/DATA.md)")
+        }
+    }
+
+    private mutating func noteOwn(_ names: [WorkloadName]) {
+        guard let domain = hosts[.domain], !names.isEmpty else { return }
+        notes.append(
+            domain.key == nil
+                ? "note: this host has no operator's key, and so runs it alone; apply it on the one that invited it,"
+                    + " for any host to run it"
+                : "note: this host's operator's key isn't for \(names.map(\.description).joined(separator: ", ")),"
+                    + " which it keeps alone")
+        if domain.key == nil, let wayOut = (try? DomainManagers(domain.runner.paths))?.wayOut {
+            notes.append("note: \(wayOut)")
+        }
+    }
+
+    private func step(
+        _ applied: AppliedWorkload, after former: PlacementOrder.Subject?, in scope: OrderScope,
+        _ homes: inout VolumeHomes
+    ) throws -> Step {
+        var workload = applied
+        var (old, isStopped, turn): (WorkloadSpec?, Bool, UInt64) = (nil, false, 0)
+        if case .run(let spec, let stopped, let last)? = former {
+            (old, isStopped, turn) = (spec, stopped, last)
+        }
+        if scope == .domain, let domain = hosts[.domain] {
+            try ExclusiveHome.settle(&workload.spec, former: old, &homes, domain)
+        }
+        workload.spec.hasPrivateAddresses = old?.hasPrivateAddresses ?? true
+        let change = SpecChange(from: old, to: workload, trustDomain: trustDomain)
+        let isOrphan = scope == .domain && orphans.contains(workload.spec.workload)
+        var spec = workload.spec(continuing: change.needsStart ? nil : old)
+        if scope == .domain, change.needsStart { spec = try spec.salted() }
+        var step = Step(
+            scope: scope, spec: spec, turn: turn, change: change,
+            isSame: change == .none && !isStopped && !isOrphan && old?.place == workload.spec.place)
+        if let old, change.needsStart, !step.isDoor { step.fallback = try fallback(of: step, to: old) }
+        return step
+    }
+
+    /// Nil unless the former spec serves now. A job doesn't: its former version would run once more, and count as completed.
+    /// A spec with frozen files has none either, since a host of an earlier release would write them over the data.
+    private func fallback(of step: Step, to former: WorkloadSpec) throws -> PlacementOrder.Subject? {
+        guard !former.isOutline, !former.schedule.isSet, !step.spec.schedule.isSet,
+            former.frozenVolumes.isEmpty,
+            let hosts = hosts[step.scope],
+            try hosts.view().progress(of: step.name, in: step.scope).running.contains(where: {
+                $0.claim.standing == .ready
+            })
+        else { return nil }
+        var old = former
+        old.place.home = step.spec.place.home
+        // The name leads to the new image. A domain's orders pin theirs in any case.
+        if step.scope == .host, old.images.differs(from: step.spec.images) {
+            let store = ImageStore(paths: hosts.runner.paths)
+            guard
+                old.imageNames.allSatisfy({ name in
+                    old.images[name].flatMap { store.image(name, digest: $0) } != nil
+                })
+            else { return nil }
+            old.statedLaunchVersion = old.launchVersion
+            old.orderImages()
+        }
+        return .run(old, isStopped: false, turn: step.turn)
+    }
+
+    package func plan(_ outcomes: inout ManagedOutcomes) {
+        for step in steps {
+            let isRolled = step.scope == .domain && step.change.needsStart && step.change != .new
+            let plan = step.change == .none && !step.isSame ? SpecChange.new.plan : step.change.plan
+            outcomes.add(step.name, isRolled ? "would be changed, one by one" : plan)
+        }
+    }
+
+    // MARK: Carrying it out
+
+    package func carryOut(_ outcomes: inout ManagedOutcomes) throws {
+        for (door, scope) in formerDoors { try hosts[scope]?.send(.remove(door)) }
+        for (door, scope) in formerDoors { try hosts[scope]?.waitUntilEnded([door]) }
+        // A door begins once its workload has let go of the port.
+        for part in [steps.filter { !$0.isDoor }, steps.filter(\.isDoor)] {
+            let before = try processes()
+            // This host's own runner also starts again what has ended.
+            for step in part where !step.isSame || step.scope == .host {
+                try hosts[step.scope]?.send(step.subject, fallback: step.fallback)
+            }
+            // Beside a gateway a door runs on hosts of earlier releases alone, which aren't waited for.
+            let replaced = steps.filter { !$0.spec.published.isEmpty }.map(\.name.door)
+            for step in part where !replaced.contains(step.name) {
+                if let hosts = hosts[step.scope] {
+                    try report(step, hosts, before[step.name] ?? [], &outcomes)
+                }
+            }
+        }
+    }
+
+    /// The launches that run on this host.
+    private func processes() throws(Complaint) -> [WorkloadName: Set<Int32>] {
+        var processes: [WorkloadName: Set<Int32>] = [:]
+        for kept in try hosts[.host]?.runner.list() ?? [] where kept.state == .running {
+            processes[kept.workload, default: []].insert(kept.process)
+        }
+        return processes
+    }
+
+    private func report(
+        _ step: Step, _ hosts: DomainHosts, _ before: Set<Int32>, _ outcomes: inout ManagedOutcomes
+    ) throws {
+        let outcome = try wait(for: step, hosts)
+        guard case .runs(let instances) = outcome else {
+            let waits = step.spec.place.home.isEmpty ? nil : try WaitingWork.all(hosts, of: step.name).first
+            guard let waits, !waits.advice.isEmpty else { return outcomes.add(step.name, outcome, hosts) }
+            return outcomes.fail(
+                step.name, "waits: \(waits.reason)", fix: waits.advice.joined(separator: "; "))
+        }
+        // The version has proved itself, which a later order tells all hosts. On this host alone it would run a job again.
+        let isOver = step.scope == .host && instances.contains { $0.claim.standing == .completed }
+        if step.fallback != nil, !isOver, let last = try hosts.order(of: step.name),
+            last.version == step.spec.version(turn: step.turn)
+        {
+            try hosts.send(last.subject)
+        }
+        if let failure = try GatewayWait(hosts: hosts).failure(of: step.spec) {
+            return outcomes.add(step.name, failure, hosts)
+        }
+        guard step.scope == .host else {
+            let prefix =
+                switch step.change {
+                case .new: ""
+                case .none where step.isSame: "nothing changed, and "
+                case .live(let keys): "took over \(keys.joined(separator: ", ")), and "
+                case .none, .kept, .restart: "was changed, and "
+                }
+            return outcomes.add(step.name, outcome, hosts, prefix: prefix)
+        }
+        if let next = try AppliedTimes.outcome(step.spec, hosts.runner) {
+            return outcomes.add(step.name, next, on: instances.hosts)
+        }
+        let goesOn = try !before.isDisjoint(with: processes()[step.name] ?? [])
+        switch step.change {
+        case .none where goesOn: outcomes.add(step.name, "runs, and nothing changed", on: instances.hosts)
+        case .live(let keys) where goesOn, .kept(let keys) where goesOn:
+            outcomes.add(step.name, "took over \(keys.joined(separator: ", "))", on: instances.hosts)
+        default:
+            let isAnew = !before.isEmpty && !instances.isEmpty
+            outcomes.add(step.name, outcome, hosts, prefix: isAnew ? "was restarted, and " : "")
+        }
+    }
+
+    /// A workload that must never run twice is only one host's to take: where that one can't, the next is named.
+    private func wait(for step: Step, _ hosts: DomainHosts) throws -> DomainHosts.Outcome {
+        var spec = step.spec
+        var refused: Set<String> = []
+        let isChange =
+            step.fallback != nil || step.change.needsStart && step.change != .new && step.scope == .domain
+        let version = step.isSame && step.scope == .domain ? nil : spec.version(turn: step.turn)
+        while true {
+            let outcome = try hosts.waitUntilPlaced(step.name, version: version, isChange: isChange)
+            let home = spec.place.home
+            guard case .failed = outcome, step.change == .new, !home.isEmpty,
+                try hosts.view().answers(to: step.name).contains(where: {
+                    $0.host == home && $0.verdict == .refuses
+                })
+            else { return outcome }
+            refused.insert(home)
+            guard let next = try? ExclusiveHome.choose(for: spec, hosts, but: refused),
+                !refused.contains(next)
+            else { return outcome }
+            spec.place.home = next
+            try hosts.send(.run(spec, isStopped: false, turn: step.turn))
+        }
+    }
+}
+
+extension Need {
+    /// Each behind those that it needs, and else as they were. So no host hears of a change before that of its needs.
+    package static func sorted<Item>(_ items: [Item], by spec: (Item) -> WorkloadSpec) -> [Item] {
+        var left = Dictionary(items.map { (spec($0).workload, $0) }) { first, _ in first }
+        var sorted: [Item] = []
+        for first in items {
+            // The way from `first`, with the needs of each that are still to be followed.
+            var way: [(item: Item, rest: [Need])] = []
+            var next: WorkloadName? = spec(first).workload
+            repeat {
+                if let name = next, let item = left.removeValue(forKey: name) {
+                    way.append((item, spec(item).needs.reversed()))
+                }
+                next = way.isEmpty ? nil : way[way.count - 1].rest.popLast()?.workload
+                if next == nil, let done = way.popLast() { sorted.append(done.item) }
+            } while !way.isEmpty
+        }
+        return sorted
+    }
+}

@@ -1,0 +1,95 @@
+// Settings that are meant to protect something, and have no effect. `mesh plan` and `mesh apply` warn of each one, and the order
+// keeps it, so that `mesh check` fails until the file is mended.
+
+import HostClient
+import HostSupport
+import Identity
+import Volumes
+import Workloads
+
+package enum IgnoredSettings {
+    /// Of one workload.
+    package static let maximum = 16
+
+    /// The copies, backups and takeovers that miss some data of their workloads.
+    ///
+    /// - Parameter isInDomain: a service that runs on each host is backed up only on a lone one.
+    package static func gaps(in workloads: [AppliedWorkload], isInDomain: Bool, _ paths: MeshPaths)
+        -> [WorkloadName: [ConfigurationError]]
+    {
+        var gaps: [WorkloadName: [ConfigurationError]] = [:]
+        for workload in workloads {
+            gaps[workload.spec.workload] = self.gaps(of: workload, isInDomain, paths)
+        }
+        let members = workloads.map { workload in
+            var spec = workload.spec
+            // On a lone host generated volumes tie services together, too.
+            spec.volumes = isInDomain ? workload.dataVolumes : workload.configuration.namedVolumes()
+            spec.place.home = ""
+            return VolumeGroup.Member(spec: spec, isStopped: false, turn: 0)
+        }.filter { !$0.spec.volumes.isEmpty }
+        guard members.count(where: { $0.spec.place.data.backup != nil }) > 1 else { return gaps }
+        for group in VolumeGroup.all(of: members) {
+            let passwords = Set(group.backups.map(\.password)).subtracting([""])
+            guard Set(group.backups.map(\.repository)).count > 1 || passwords.count > 1 else { continue }
+            let names = group.members.filter { $0.spec.place.data.backup != nil }.map(\.spec.workload)
+                .sorted()
+            gaps[names[0], default: []].append(
+                ConfigurationError(
+                    "\(names.map(\.description).joined(separator: " and ")) are tied by volumes or secrets, and so have one backup,"
+                        + " but name different places or passwords",
+                    fix: "write the same to: and password: for all"))
+        }
+        return gaps
+    }
+
+    private static func gaps(of workload: AppliedWorkload, _ isInDomain: Bool, _ paths: MeshPaths)
+        -> [ConfigurationError]
+    {
+        let (name, data) = (workload.spec.workload, workload.spec.place.data)
+        let keys = [
+            ("copies", data.copies > 1), ("backup", data.backup != nil), ("takeover", data.takesOver),
+        ]
+        .filter(\.1).map(\.0)
+        guard !keys.isEmpty else { return [] }
+        let subject =
+            "\(name): \(keys.joined(separator: " and ")) \(keys.count == 1 ? "has" : "have") no effect"
+        if isInDomain, workload.spec.place.count == .eachHost {
+            return [
+                ConfigurationError(
+                    "\(subject) on a service that runs on each host",
+                    fix: "keep the data in a service that runs once")
+            ]
+        }
+        let mounts = UnnamedMount.all(of: workload.configuration, workload.spec.images, paths)
+        guard mounts.isEmpty, workload.dataVolumes.isEmpty else {
+            return mounts.map { ConfigurationError("\(subject) on \($0.wording)", fix: $0.advice) }
+        }
+        return [
+            ConfigurationError("\(subject) without a named volume", fix: "mount one, or remove the setting")
+        ]
+    }
+
+    /// For `mesh check`. Orders of earlier releases keep none, so the gaps are looked for again.
+    package static func findings(_ paths: MeshPaths) -> [Finding] {
+        guard let runner = try? RunnerClient(paths) else { return [] }
+        var found: [ConfigurationError: String] = [:]
+        for hosts in [DomainHosts(own: runner), DomainHosts.ofVolumes(paths)].compactMap({ $0 }) {
+            let works = (try? hosts.placed().works) ?? []
+            let workloads = works.compactMap { work -> AppliedWorkload? in
+                guard let spec = (try? hosts.order(of: work.workload))?.spec, let typed = spec.typed else {
+                    return nil
+                }
+                return AppliedWorkload(
+                    spec: spec, configuration: typed, generatedVolumes: spec.generatedVolumes)
+            }
+            let gaps = gaps(in: workloads, isInDomain: hosts.scope == .domain, paths)
+            for spec in workloads.map(\.spec) {
+                for setting in spec.ignoredSettings + (gaps[spec.workload] ?? []) {
+                    found[setting] = spec.source
+                }
+            }
+        }
+        return found.map { .bad("settings", "\($1): \($0.what)", fix: $0.fix) }.sorted { $0.text < $1.text }
+    }
+}

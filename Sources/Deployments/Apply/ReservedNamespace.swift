@@ -1,0 +1,58 @@
+// The namespace `mesh` is for mesh's own workloads: every host may run them, and their orders aren't sealed. Releases up to 0.2.0
+// let users' projects in, which are shown so that they can be removed.
+
+import HostClient
+import HostSupport
+import Identity
+import Workloads
+
+package enum ReservedNamespace {
+    private static let risk = "every host may run its workloads, and read their secrets and data"
+
+    /// A line for each file that names it.
+    package static func problems(of workloads: [AppliedWorkload]) -> [ConfigurationProblem] {
+        var files: Set<String> = []
+        return workloads.map(\.spec).filter {
+            IdentityPattern.meshOwn.matches($0.workload) && files.insert($0.source).inserted
+        }.map { spec in
+            ConfigurationProblem(
+                file: spec.source, line: 1,
+                ConfigurationError(
+                    "\(spec.workload) is in the namespace mesh, which is mesh's own: \(risk)",
+                    fix: "choose another one, by name: in a compose file, namespace: in others, or -p NAME"))
+        }
+    }
+
+    /// Users' workloads in it. mesh's own come from no file, or open the ports of another workload.
+    ///
+    /// - Parameter sources: the file of each workload.
+    package static func intruders(among sources: [WorkloadName: String]) -> Set<WorkloadName> {
+        let found = sources.filter { IdentityPattern.meshOwn.matches($0.key) && $0.value.hasPrefix("/") }
+        return found.isEmpty ? [] : Set(found.keys).subtracting(sources.keys.map(\.door))
+    }
+
+    package static func intruders(among works: [PlacedList.Work]) -> Set<WorkloadName> {
+        intruders(among: Dictionary(works.map { ($0.workload, $0.source) }) { $1 })
+    }
+
+    /// For `mesh check`.
+    package static func findings(_ paths: MeshPaths) -> [Finding] {
+        let specs = StoredOrders.specs(in: paths).filter { $0.value.typed?.isDoor != true }
+        let names = intruders(among: specs.mapValues(\.source)).sorted().map(\.description)
+        guard !names.isEmpty else { return [] }
+        return [
+            .bad(
+                "names", "\(names.joined(separator: ", ")): the namespace mesh is mesh's own, so \(risk)",
+                fix:
+                    "mesh rm 'mesh/*', change the secrets, and apply it under another name; mesh volume backup and"
+                    + " mesh volume restore carry its volumes over")
+        ]
+    }
+}
+
+extension WorkloadName {
+    /// Whether lists leave it out.
+    package func isHidden(besides intruders: Set<WorkloadName>) -> Bool {
+        IdentityPattern.meshOwn.matches(self) && !intruders.contains(self)
+    }
+}

@@ -1,0 +1,86 @@
+// `volumes_from` for the volumes that an image declares. They are an instance's own, unless another service takes them: then
+// they get a name, as volumes do that the file declares without one.
+
+import Applications
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Primitives
+import Workloads
+
+package enum SharedVolumes {
+    /// Adds them to both sides, as far as their images are here.
+    package static func complete(_ workloads: inout [AppliedWorkload], in paths: MeshPaths) {
+        var declared: [WorkloadName: [ComposeWorkload.ImageVolume]] = [:]
+        let store = ImageStore(paths: paths)
+        for compose in workloads.compactMap(\.compose).flatMap(\.services) where compose.sharesVolumes {
+            guard let name = try? ImageName(parsing: compose.configuration.image.name) else { continue }
+            let owner = compose.configuration.workload
+            let targets = (store.image(name)?.volumes ?? []).compactMap {
+                try? ConfigurationGrammar.volumeTarget($0)
+            }
+            let covered = Set(compose.configuration.image.volumes.map(\.target))
+            declared[owner] = targets.sorted().filter { !covered.contains($0) }
+                .map { .init(owner: owner, target: $0) }
+                .filter { (try? ConfigurationGrammar.volumeName($0.name)) != nil }
+        }
+        guard !declared.isEmpty else { return }
+        for index in workloads.indices {
+            guard let compose = workloads[index].compose else { continue }
+            var shared: [ComposeWorkload.ImageVolume] = []
+            for (number, service) in compose.services.enumerated() {
+                let (volumes, added) = SharedVolumes.volumes(of: service, declared)
+                shared += added
+                guard !added.isEmpty || !compose.imageVolumes.isEmpty else { continue }
+                if compose.members.isEmpty {
+                    workloads[index].configuration.image.volumes = volumes
+                } else {
+                    workloads[index].configuration.programs[number].image.volumes = volumes
+                }
+            }
+            workloads[index].compose?.imageVolumes = shared
+        }
+    }
+
+    private static func volumes(
+        of service: ComposeWorkload, _ declared: [WorkloadName: [ComposeWorkload.ImageVolume]]
+    ) -> (all: [Volume], added: [ComposeWorkload.ImageVolume]) {
+        var volumes = service.configuration.image.volumes
+        var shared: [ComposeWorkload.ImageVolume] = []
+        let own = (workload: service.configuration.workload, isReadOnly: false)
+        for source in service.volumeSources.map({ (workload: $0.workload, isReadOnly: $0.isReadOnly) }) + [
+            own
+        ] {
+            for volume in declared[source.workload] ?? []
+            where !volumes.contains(where: { $0.target == volume.target }) {
+                volumes.append(Volume(.named(volume.name), at: volume.target, isReadOnly: source.isReadOnly))
+                shared.append(volume)
+            }
+        }
+        return (volumes, shared)
+    }
+
+    /// Moves the data of a volume that was an instance's own to its name. A program that runs goes on writing to it, and
+    /// a link in the former place serves the former version, should that come back.
+    static func adopt(_ workloads: [AppliedWorkload], in paths: MeshPaths) throws(Complaint) {
+        for volume in Set(workloads.flatMap { $0.compose?.imageVolumes ?? [] }) {
+            let place = paths.volumeFolder(volume.name, of: volume.owner.namespace)
+            let changes = paths.keptChangesFolder(volume.owner)
+            let former = entries(of: changes).sorted().map {
+                MeshPaths.imageVolume(at: volume.target, in: "\(changes)/\($0)")
+            }
+            .first { FileStatus($0, followsLink: false)?.isFolder == true }
+            guard let former, FileStatus(place) == nil else { continue }
+            try PrivateFolder.make(FilePath.folder(of: place), in: paths)
+            let moved = try InsideRun.run(["mv", "-T", "--", former, place])
+            guard moved.hasSucceeded else {
+                throw Complaint(
+                    "\(volume.target) of \(volume.owner) can't become the volume \(volume.name): "
+                        + ImageTrouble.lastWords(moved.complaints), fix: "check whether the disk has room")
+            }
+            symlink(place, former)
+        }
+    }
+}

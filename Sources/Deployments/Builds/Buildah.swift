@@ -1,0 +1,131 @@
+// buildah, for one build: in a folder of its own, and with docker's reading of short names.
+
+import Glibc
+import HostSupport
+import Identity
+import Images
+import Primitives
+import Workloads
+
+struct Buildah {
+    private let paths: MeshPaths
+    private let folder: String
+
+    /// - Parameter local: registries of this host, which may speak http.
+    init(in paths: MeshPaths, local: Set<String>) throws(Complaint) {
+        guard Buildah.isThere("buildah") else {
+            throw Complaint(
+                "build: needs buildah, which isn't installed",
+                fix: "as root: apt install buildah; or build the image elsewhere, and name it by image:")
+        }
+        (self.paths, folder) = (paths, "\(paths.state)/builds/\(getpid())-\(monotonicMilliseconds())")
+        // A build that was interrupted has left its folder, which may hold a secret and a whole image.
+        for name in entries(of: paths.state + "/builds") {
+            guard let process = pid_t(name.prefix(while: \.isNumber)), kill(process, 0) < 0, errno == ESRCH
+            else { continue }
+            _ = try ToolRun.run(["rm", "-rf", "--", "\(paths.state)/builds/\(name)"])
+        }
+        try PrivateFolder.make(folder + "/empty", in: paths)
+        _ = try file("registries.conf", Buildah.registries(local))
+    }
+
+    /// The host's own settings, with docker's defaults where they have none.
+    private static func registries(_ local: Set<String>) -> String {
+        let home = getenv("HOME").map { String(cString: $0) } ?? ""
+        let named = getenv("CONTAINERS_REGISTRIES_CONF").map { [String(cString: $0)] } ?? []
+        let files = named + ["\(home)/.config/containers/registries.conf", "/etc/containers/registries.conf"]
+        let bytes = files.lazy.compactMap {
+            try? FileContent.read($0, atMost: Limits.imageDocumentBytesMaximum)
+        }.first
+        var text = String(decoding: bytes ?? [], as: UTF8.self)
+        let lines = text.lines.map { $0.drop(while: \.isWhitespace) }.filter { !$0.hasPrefix("#") }
+        // The file's first format can't be mixed with the second.
+        guard !lines.contains(where: { $0.hasPrefix("[registries.") }) else { return text }
+        if !lines.contains(where: { $0.hasPrefix("unqualified-search-registries") }) {
+            text = "unqualified-search-registries = [\"docker.io\"]\n" + text
+        }
+        for registry in local.sorted() where !lines.contains(where: { $0.utf8.contains(registry.utf8) }) {
+            text += "\n[[registry]]\nlocation = \"\(registry)\"\ninsecure = true\n"
+        }
+        return text
+    }
+
+    /// Whether its own store has an image of that name, such as one that podman has built.
+    func has(_ name: String) throws(Complaint) -> Bool {
+        Buildah.word(try run(["images", "--quiet", "--", name])) != nil
+    }
+
+    func end() { _ = try? ToolRun.run(["rm", "-rf", "--", folder]) }
+
+    /// - Returns: its path.
+    func file(_ name: String, _ text: String) throws(Complaint) -> String {
+        try FileContent.write(Array(text.utf8), to: "\(folder)/\(name)")
+        return "\(folder)/\(name)"
+    }
+
+    /// Copies one of mesh's images into buildah's store.
+    ///
+    /// - Returns: its id there.
+    func take(_ image: StoredImage) throws(Complaint) -> String {
+        // buildah names the image after its path, which mustn't have capitals or colons.
+        let link = "mesh-base-\(image.hash.prefix(12))"
+        symlink("\(paths.imageLayoutsFolder)/\(image.hash)", "\(folder)/empty/\(link)")
+        let pulled = try run(["pull", "--quiet", "oci:\(link)"])
+        guard pulled.hasSucceeded, let id = Buildah.word(pulled) else {
+            throw Complaint(
+                "buildah can't take \(image.title): \(ImageTrouble.lastWords(pulled.complaints))",
+                fix: "see whether buildah info works for this user, and whether the disk has room")
+        }
+        return id
+    }
+
+    func build(_ context: String, _ options: [String], as name: ImageName) throws(Complaint) -> ToolRun {
+        let former = try id(of: name)
+        var words = ["build", "--layers", "--force-rm", "--format", "docker", "--tag", tag(name)] + options
+        // RUN lines need a runtime for containers otherwise.
+        if !["crun", "runc"].contains(where: Buildah.isThere) { words += ["--isolation", "chroot"] }
+        let built = try run(words + ["--", context], isShown: isatty(STDERR_FILENO) == 1)
+        if built.hasSucceeded, let former, try id(of: name) != former { _ = try run(["rmi", former]) }
+        return built
+    }
+
+    func export(_ name: ImageName) throws(Complaint) -> ImageSource {
+        let pushed = try run(["push", "--format", "v2s2", tag(name), "dir:\(folder)/image"])
+        guard pushed.hasSucceeded else {
+            throw Complaint(
+                "\(name.familiar) was built, and can't be taken over: \(ImageTrouble.lastWords(pushed.complaints))",
+                fix: "check whether the disk has room")
+        }
+        return ImageSource(place: "dir:\(folder)/image", title: name.familiar)
+    }
+
+    /// Of this state folder alone, since several may share one store.
+    private func tag(_ name: ImageName) -> String {
+        "localhost/mesh-build:" + SHA256.hash(Array("\(paths.state) \(name.full)".utf8)).prefix(8).hex
+    }
+
+    private func id(of name: ImageName) throws(Complaint) -> String? {
+        Buildah.word(try run(["images", "--quiet", tag(name)]))
+    }
+
+    private static func word(_ run: ToolRun) -> String? {
+        String(decoding: run.output, as: UTF8.self).split(whereSeparator: \.isWhitespace).last.map(
+            String.init)
+    }
+
+    /// buildah looks for a Dockerfile in its caller's folder first.
+    private func run(_ words: [String], isShown: Bool = false) throws(Complaint) -> ToolRun {
+        try ToolRun.run(
+            [
+                "env", "--chdir", folder + "/empty", "buildah", "--registries-conf",
+                folder + "/registries.conf",
+            ]
+                + words,
+            isShown: isShown)
+    }
+
+    private static func isThere(_ program: String) -> Bool {
+        let path = getenv("PATH").map { String(cString: $0) } ?? ""
+        return ProgramSearch.find(program, folder: "/", searchPath: path) != nil
+    }
+}

@@ -1,0 +1,156 @@
+// The images that a compose project builds: by buildah, set up to read a Dockerfile as docker does.
+//
+// Theory of operation
+//
+//   buildah keeps each image under a name of mesh's, and with it the layers of its steps. So an unchanged context gives the same
+//   image again, and restarts nothing. Images are built and handed over in docker's format, which alone has a health check.
+//   A base image that mesh has is taken from there; one that the project builds is built first.
+
+import Applications
+import Glibc
+import HostSupport
+import Images
+import Primitives
+import Workloads
+
+struct ImageBuilds {
+    private var open: [ImageName: ComposeWorkload] = [:]
+    private let names: Set<ImageName>
+    private let store: ImageStore
+    private let isAnew: Bool
+    private let pulls: Bool
+
+    /// - Parameters:
+    ///   - isAnew: images that are here are built, too.
+    ///   - pulls: base images are fetched anew.
+    init(_ services: [ComposeWorkload], paths: MeshPaths, isAnew: Bool, pulls: Bool) {
+        for service in services.reversed() where service.build != nil {
+            if let name = try? ImageName(parsing: service.configuration.image.name) { open[name] = service }
+        }
+        (names, store, self.isAnew, self.pulls) = (Set(open.keys), ImageStore(paths: paths), isAnew, pulls)
+    }
+
+    func makes(_ name: ImageName) -> Bool { names.contains(name) }
+
+    /// Each at most once.
+    mutating func build(_ name: ImageName) throws(Complaint) {
+        guard let service = open.removeValue(forKey: name), let order = service.build,
+            isAnew || service.pulling == .builds || store.image(name) == nil
+        else { return }
+        let place = "\(service.file):\(order.line): \(service.service)"
+        let path = try ImageBuilds.dockerfilePath(order, place)
+        var bytes = order.inline.map { Array($0.utf8) }
+        if let path { bytes = try FileContent.read(path, atMost: Limits.composeFileBytesMaximum) }
+        let dockerfile = bytes.map { Dockerfile($0, arguments: order.arguments) }
+        let bases = try bases(of: order, dockerfile, building: name)
+        let buildah = try Buildah(
+            in: store.paths, local: Set(bases.values.map(\.name).filter(\.isLocal).map(\.registry)))
+        defer { buildah.end() }
+        var options = try options(of: order, bases, buildah)
+        if let dockerfile {
+            options += ["--file", try buildah.file("Dockerfile", dockerfile.text)]
+            if let path, FileStatus(path + ".dockerignore") != nil {
+                options += ["--ignorefile", path + ".dockerignore"]
+            }
+        } else if let file = order.dockerfile {
+            options += ["--file", file]
+        }
+        StandardError.write("mesh: builds \(name.familiar)\n")
+        let built = try buildah.build(order.context, options, as: name)
+        guard built.hasSucceeded else {
+            let said =
+                String(decoding: built.output, as: UTF8.self).lines.suffix(10)
+                + built.complaints.lines.suffix(20).dropLast()
+            StandardError.write(said.filter { !$0.isEmpty }.map { Table.visible(String($0)) + "\n" }.joined())
+            throw Complaint(
+                "\(place) can't be built: " + ImageTrouble.lastWords(built.complaints),
+                fix: dockerfile?.hereDocumentLine.map {
+                    "line \($0) of its Dockerfile has a here-document (<<), which takes buildah 1.33 or later"
+                } ?? "see buildah's output above, and \(path ?? "its Dockerfile")")
+        }
+        var image = try store.bring(try buildah.export(name), as: name)
+        // mesh keeps the check of a base image beside its OCI configuration, where buildah doesn't see it.
+        if image.healthCheck == nil, let base = dockerfile?.healthSource(of: order.target),
+            let check = bases[base]?.image?.healthCheck
+        {
+            image.healthCheck = check
+            try store.give(name, to: image)
+        }
+    }
+
+    /// Nil where the Dockerfile is inline, or in a repository.
+    private static func dockerfilePath(_ order: ComposeBuild, _ place: String) throws(Complaint) -> String? {
+        guard order.isLocal else { return nil }
+        guard FileStatus(order.context)?.isFolder == true else {
+            throw Complaint(
+                "\(place) can't be built: \(order.context) is no directory", fix: "correct its context")
+        }
+        guard order.inline == nil else { return nil }
+        let paths =
+            order.dockerfile.map { [$0] }
+            ?? ["Dockerfile", "dockerfile", "Containerfile"].map { "\(order.context)/\($0)" }
+        guard let path = paths.first(where: { FileStatus($0) != nil }) else {
+            throw Complaint(
+                "\(place) can't be built: \(paths[0]) isn't there",
+                fix: "name the file by dockerfile:, as it is seen from the context")
+        }
+        return path
+    }
+
+    private typealias Bases = [String: (name: ImageName, image: StoredImage?)]
+
+    /// By the words that the Dockerfile has for them. Without an image, buildah fetches it.
+    private mutating func bases(
+        of order: ComposeBuild, _ dockerfile: Dockerfile?, building own: ImageName
+    ) throws(Complaint) -> Bases {
+        var texts = order.images
+        for (written, name) in dockerfile?.images ?? [] where order.folders[name] == nil {
+            (texts[written], texts[name]) = (order.images[name] ?? name, order.images[name] ?? name)
+        }
+        var bases: Bases = [:]
+        for (word, text) in texts.sorted(by: { $0.key < $1.key }) {
+            guard let name = try? ImageName(parsing: text) else { continue }
+            try build(name)
+            // An image that replaces its base under the same name would be built on top of itself.
+            let isTaken = name != own && (makes(name) || !pulls && !order.pulls)
+            bases[word] = (name, isTaken ? store.image(name) : nil)
+        }
+        return bases
+    }
+
+    private func options(of order: ComposeBuild, _ bases: Bases, _ buildah: Buildah) throws(Complaint)
+        -> [String]
+    {
+        var options = order.options + (order.target.isEmpty ? [] : ["--target", order.target])
+        if order.pulls { options.append("--pull-always") }
+        for (name, value) in order.arguments.sorted(by: { $0.key < $1.key }) {
+            options += ["--build-arg", "\(name)=\(value)"]
+        }
+        var contexts = order.folders
+        for (word, base) in bases {
+            if let image = base.image {
+                contexts[word] = "container-image://" + (try buildah.take(image))
+            } else if try !buildah.has(base.name.familiar) {
+                // By its whole name: the host's aliases lead some short ones to other registries than docker's.
+                contexts[word] = "docker-image://" + base.name.reference
+            } else if order.images[word] != nil {
+                contexts[word] = "docker-image://" + base.name.familiar
+            }
+        }
+        for (name, place) in contexts.sorted(by: { $0.key < $1.key }) {
+            options += ["--build-context", "\(name)=\(place)"]
+        }
+        for (index, (name, secret)) in order.secrets.enumerated() {
+            switch secret {
+            case .copy(let path): options += ["--secret", "id=\(name),src=\(path)"]
+            case .text(let text):
+                options += ["--secret", "id=\(name),src=\(try buildah.file("secret-\(index)", text))"]
+            case .output(let command):
+                let path = try buildah.file("secret-\(index)", "")
+                try FileContent.write(try SecretSources.output(of: command), to: path)
+                options += ["--secret", "id=\(name),src=\(path)"]
+            }
+        }
+        return options
+    }
+}

@@ -1,0 +1,220 @@
+// From the bytes of a compose file to the values that its reader takes.
+//
+// Theory of operation
+//
+//   Real compose files are full of anchors, so that these are resolved here, merge keys (`<<`) too. Yams shares what an
+//   alias stands for; the values made of it are counted, so that a small file can't become a huge one. A mapping's keys
+//   are hashed by Yams before anybody could count, which grows without bounds where a key is an alias or a collection:
+//   a file with many anchors may have none such.
+
+import Applications
+import ConfigFiles
+import HostSupport
+import Primitives
+import Workloads
+import Yams
+
+struct ComposeDocument {
+    private let source: ComposeSource
+    private var count = 0
+
+    /// The documents of a compose file that aren't empty; at least one.
+    ///
+    /// - Throws: `FileNote` with the file's path.
+    static func read(_ bytes: [UInt8], _ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
+        let found = try readAll(bytes, source).filter { if case .null = $0.content { false } else { true } }
+        guard !found.isEmpty else {
+            throw FileNote(
+                1, ConfigurationError("the file is empty", fix: "begin with \"services:\""), file: source.path
+            )
+        }
+        return found
+    }
+
+    /// All documents of a file, as Kubernetes' manifests have them.
+    static func readAll(_ bytes: [UInt8], _ source: ComposeSource) throws(FileNote) -> [ComposeValue] {
+        do throws(ConfigurationProblem) {
+            return try compose(bytes, source)
+        } catch {
+            // Spaces of another kind, where these are what is wrong.
+            if let plain = SavedText.withPlainSpaces(bytes), let values = try? compose(plain, source) {
+                return values
+            }
+            throw FileNote(error.line, error.error, file: source.path)
+        }
+    }
+
+    private static func compose(
+        _ bytes: [UInt8], _ source: ComposeSource
+    ) throws(ConfigurationProblem) -> [ComposeValue] {
+        guard bytes.count <= Limits.composeFileBytesMaximum else {
+            throw ConfigurationProblem(
+                line: 1, "the file has more than \(Limits.composeFileBytesMaximum) bytes",
+                fix: "split it, or name another")
+        }
+        let bytes = try SavedText.utf8(bytes)
+        let text = try YAMLDocument.validText(bytes)
+        try refuseBombs(bytes)
+        do {
+            let parser = try Parser(yaml: text, resolver: .basic, encoding: .utf8)
+            return try withExtendedLifetime(parser) {
+                var document = ComposeDocument(source: source)
+                var values: [ComposeValue] = []
+                while let root = try parser.nextRoot() {
+                    values.append(try document.value(root, within: 1, depth: 0))
+                }
+                return values
+            }
+        } catch let problem as ConfigurationProblem {
+            throw problem
+        } catch let error as YamlError {
+            throw problem(error, in: text)
+        } catch {
+            throw ConfigurationProblem(line: 1, "the file can't be read as YAML: \(error)", fix: "correct it")
+        }
+    }
+
+    private static func problem(_ error: YamlError, in text: String) -> ConfigurationProblem {
+        switch error {
+        case .composer(_, let problem, let mark, _) where problem.contains("alias"):
+            ConfigurationProblem(
+                line: mark.line, "an alias (*name) has no anchor (&name) before it",
+                fix: "define it above, or put a text that begins with * in \"quotes\"")
+        default: ConfigurationProblem(error, in: text)
+        }
+    }
+
+    /// Many anchors, and a key that is an alias or a collection.
+    private static func refuseBombs(_ bytes: [UInt8]) throws(ConfigurationProblem) {
+        guard bytes.contains(UInt8(ascii: "*")) else { return }
+        var anchors = 0
+        var aliases = 0
+        var complexKey: Int?
+        for index in bytes.indices.dropLast() {
+            let isStart = index == 0 || " \t\n\r[{,:?-".utf8.contains(bytes[index - 1])
+            let next = bytes[index + 1]
+            let isBeforeSpace = " \t\n\r".utf8.contains(next)
+            if isStart, bytes[index] == UInt8(ascii: "?"), isBeforeSpace { complexKey = index }
+            if bytes[index] == UInt8(ascii: ":"), isBeforeSpace, index > 0,
+                "]}".utf8.contains(bytes[index - 1])
+            {
+                complexKey = index
+            }
+            guard isStart, !isBeforeSpace, next != UInt8(ascii: "&"), next != UInt8(ascii: "*") else {
+                continue
+            }
+            if bytes[index] == UInt8(ascii: "&") { anchors += 1 }
+            guard bytes[index] == UInt8(ascii: "*") else { continue }
+            aliases += 1
+            let rest = bytes[index...].drop { !" \t\n\r,]}".utf8.contains($0) }.drop {
+                $0 == UInt8(ascii: " ")
+            }
+            if rest.first == UInt8(ascii: ":") || rest.first == UInt8(ascii: ",") && isInBraces(index, bytes)
+            {
+                complexKey = index
+            }
+        }
+        guard anchors > 8, aliases > 32, let complexKey else { return }
+        throw ConfigurationProblem(
+            line: YAMLDocument.line(of: complexKey, in: bytes),
+            "the file is full of anchors, and here a key is more than a text", fix: "write the key out")
+    }
+
+    /// `{*a, *b}`: a collection whose keys have no values.
+    private static func isInBraces(_ index: Int, _ bytes: [UInt8]) -> Bool {
+        let line = bytes[..<index].reversed().prefix { $0 != UInt8(ascii: "\n") }
+        return line.first { "{[:".utf8.contains($0) } == UInt8(ascii: "{")
+    }
+
+    // MARK: Values
+
+    private init(source: ComposeSource) { self.source = source }
+
+    private mutating func value(
+        _ node: Node, within line: Int, depth: Int
+    ) throws(ConfigurationProblem) -> ComposeValue {
+        let line = node.mark?.line ?? line
+        count += 1
+        guard depth < Limits.composeDepthMaximum else {
+            throw ConfigurationProblem(line: line, "values are nested too deeply", fix: "write them flat")
+        }
+        guard count <= Limits.composeValuesMaximum else {
+            throw ConfigurationProblem(
+                line: line, "the file has more than \(Limits.composeValuesMaximum) values with its aliases",
+                fix: "use fewer of them")
+        }
+        let joining = try joining(node, line)
+        func made(_ content: ComposeValue.Content) -> ComposeValue {
+            ComposeValue(content, joining: joining, source: source, line: line)
+        }
+        switch node {
+        case .scalar(let scalar):
+            let isPlain = scalar.style == .plain
+            let text = isPlain ? SavedText.trimmed(scalar.string) : scalar.string
+            let isNull = isPlain && ["", "~", "null", "Null", "NULL"].contains(text)
+            return made(isNull ? .null : .text(text, isPlain: isPlain))
+        case .sequence(let sequence):
+            var values: [ComposeValue] = []
+            for item in sequence { values.append(try value(item, within: line, depth: depth + 1)) }
+            return made(.list(values))
+        case .mapping(let mapping): return made(.mapping(try entries(mapping, line, depth)))
+        case .alias:
+            throw ConfigurationProblem(
+                line: line, "an alias (*name) leads nowhere", fix: "write the value out")
+        }
+    }
+
+    private func joining(_ node: Node, _ line: Int) throws(ConfigurationProblem) -> ComposeValue.Joining {
+        switch node.tag.description {
+        case "!reset": return .reset
+        case "!override": return .override
+        case let name where name.hasPrefix("tag:yaml.org,2002:"): return .usual
+        case let name:
+            throw ConfigurationProblem(
+                line: line, "the tag \(name) isn't known",
+                fix: "take it out; compose has !reset and !override")
+        }
+    }
+
+    private mutating func entries(
+        _ mapping: Node.Mapping, _ line: Int, _ depth: Int
+    ) throws(ConfigurationProblem) -> [ComposeValue.Entry] {
+        var own: [ComposeValue.Entry] = []
+        var merged: [ComposeValue.Entry] = []
+        for (key, item) in mapping {
+            let keyLine = key.mark?.line ?? line
+            guard let name = key.scalar else {
+                throw ConfigurationProblem(
+                    line: keyLine, "a key is more than a text", fix: "write one word before the :")
+            }
+            let value = try value(item, within: keyLine, depth: depth + 1)
+            if name.string == "<<", name.style == .plain {
+                merged += try self.merged(value, keyLine)
+            } else {
+                own.append(.init(key: SavedText.trimmed(name.string), line: keyLine, value: value))
+            }
+        }
+        // The first to say something is heard: the mapping itself, then what it merges in its order.
+        var seen = Set(own.map(\.key))
+        return merged.filter { seen.insert($0.key).inserted } + own
+    }
+
+    /// What `<<: *common` or `<<: [*a, *b]` brings.
+    private func merged(
+        _ value: ComposeValue, _ line: Int
+    ) throws(ConfigurationProblem) -> [ComposeValue.Entry] {
+        var found: [ComposeValue.Entry] = []
+        let parts: [ComposeValue] = if case .list(let items) = value.content { items } else { [value] }
+        for part in parts {
+            switch part.content {
+            case .mapping(let entries): found += entries
+            case .null: break
+            case .text, .list:
+                throw ConfigurationProblem(
+                    line: line, "<< has something other than a mapping",
+                    fix: "write <<: *NAME of an anchored mapping")
+            }
+        }
+        return found
+    }
+}

@@ -1,0 +1,154 @@
+// Waiting until the hosts' gateways have opened or closed the ports of an order.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package struct GatewayWait {
+    /// A port that isn't open.
+    private enum Port {
+        /// The gateway has yet to hear of it, or to try.
+        case underWay
+        case refused(String, fix: String)
+    }
+
+    private static let patienceMilliseconds = 30_000
+    /// A port that another launch has just given up is tried again within this time.
+    private static let retryMilliseconds = 1_500
+
+    package let hosts: DomainHosts
+
+    package init(hosts: DomainHosts) {
+        self.hosts = hosts
+    }
+
+    /// Nil once all of its ports listen on every living host. A domain's port on one host's address is that host's to open.
+    package func failure(of spec: WorkloadSpec) throws(Complaint) -> DomainHosts.Outcome? {
+        guard !spec.published.isEmpty, spec.place.count != .number(0) else { return nil }
+        if let failure = try failureHere(of: spec) { return failure }
+        return hosts.scope == .domain ? try failureElsewhere(of: spec) : nil
+    }
+
+    private func failureElsewhere(of spec: WorkloadSpec) throws(Complaint) -> DomainHosts.Outcome? {
+        let (begin, own) = (monotonicMilliseconds(), try hosts.placed().host)
+        var refusedSince = begin
+        while true {
+            let (all, now) = (try hosts.all(), monotonicMilliseconds())
+            let waiting = all.filter { $0.isAlive && $0.hostStatus.host != own }.lazy.compactMap { host in
+                host.hostStatus.details.ports.flatMap { state(of: spec, in: $0, on: host.hostStatus.host) }
+                    .map {
+                        (host.hostStatus, $0)
+                    }
+            }
+            guard let (host, port) = waiting.first else { return nil }
+            let isLate = now - begin > GatewayWait.patienceMilliseconds
+            // An instance that ends there may still have the port.
+            if case .refused(let what, let fix) = port,
+                isLate || !host.claims.values.contains(where: { $0.standing == .ending })
+            {
+                // That host looks each second.
+                if isLate || now - refusedSince > 2 * GatewayWait.retryMilliseconds {
+                    return .failed("runs, but " + what, fix: "on \(host.host): \(fix)")
+                }
+            } else if isLate {
+                return .failed(
+                    "runs, but the gateway of \(host.host) doesn't open its ports",
+                    fix: "see mesh ps and mesh check there")
+            } else {
+                refusedSince = now
+            }
+            usleep(20_000)
+        }
+    }
+
+    private func failureHere(of spec: WorkloadSpec) throws(Complaint) -> DomainHosts.Outcome? {
+        let begin = monotonicMilliseconds()
+        var refusedSince = begin
+        while true {
+            let (rows, now) = (try hosts.runner.list(), monotonicMilliseconds())
+            let gateway = rows.first { $0.workload == .gateway }
+            guard let waiting = state(of: spec, in: published(by: gateway), on: "this host") else {
+                return nil
+            }
+            // Its former door or instance may still have the port.
+            let isPassing = rows.contains {
+                $0.state == .ending || $0.workload == spec.workload.door && $0.process != 0
+            }
+            let isLate = now - begin > GatewayWait.patienceMilliseconds
+            if case .refused(let what, let fix) = waiting, !isPassing || isLate {
+                guard isLate || now - refusedSince > GatewayWait.retryMilliseconds else {
+                    usleep(50_000)
+                    continue
+                }
+                return .failed("runs, but " + what, fix: fix)
+            }
+            if isLate || gateway?.state == .waiting && gateway?.restarts ?? 0 > 2 {
+                let end = gateway.flatMap { $0.lastEnd.isEmpty ? nil : ": it ended with \($0.lastEnd)" }
+                return .failed(
+                    "runs, but this host's gateway doesn't open its ports" + (end ?? ""),
+                    fix: "see mesh status \(WorkloadName.gateway), and mesh check")
+            }
+            refusedSince = now
+            usleep(10_000)
+        }
+    }
+
+    /// Until the ports of workloads that have ended are free for others.
+    package func untilClosed(_ names: [WorkloadName]) throws(Complaint) {
+        let begin = monotonicMilliseconds()
+        while monotonicMilliseconds() - begin < 2 * GatewayWait.retryMilliseconds,
+            let gateway = try hosts.runner.list().first(where: { $0.workload == .gateway }),
+            gateway.state == .ending
+                || published(by: gateway).contains(where: { $0.line.callee.map(names.contains) == true })
+        {
+            usleep(10_000)
+        }
+    }
+
+    /// Its sidecar's list of ports; empty where none answers.
+    private func published(by gateway: ManagedWorkload?) -> [GatewayPort] {
+        guard let gateway, gateway.state == .running,
+            let folder = Instance.folder(ofLauncher: gateway.process, in: hosts.runner.paths),
+            case .success(let answer) = AdminClient.ask(
+                folder + "/" + MeshPaths.adminSocketName, .get("/status"))
+        else { return [] }
+        return (answer.json?["published"].list ?? []).compactMap { entry in
+            let text =
+                "\(entry["port"].integer ?? 0):\(entry["to"].integer ?? 0)/\(entry["protocol"].text ?? "")"
+            guard var line = try? Publication(parsing: text) else { return nil }
+            line.address = entry["address"].text.flatMap { IPAddress(literal: $0) }
+            line.callee = entry["workload"].text.flatMap { try? WorkloadName(argument: $0) }
+            let failure = entry["errno"].integer.map(Int32.init(clamping:))
+            return GatewayPort(line, result: entry["listens"].bool == true ? 0 : failure)
+        }
+    }
+
+    /// That of its first port that isn't open; nil where all are.
+    private func state(of spec: WorkloadSpec, in ports: [GatewayPort], on host: String) -> Port? {
+        spec.gatewayLines.lazy.compactMap { state(of: $0, in: ports, on: host) }.first
+    }
+
+    private func state(of line: Publication, in ports: [GatewayPort], on host: String) -> Port? {
+        let what = "port \(line.port) of \(host) can't be published"
+        guard let port = ports.first(where: { $0.line.collides(with: line) }) else {
+            guard ports.count >= Limits.configurationListMaximum else { return .underWay }
+            return .refused("\(what): the gateway has \(ports.count) ports already", fix: "publish fewer")
+        }
+        guard port.line.callee == line.callee else {
+            let holder = port.line.callee?.description ?? "another workload"
+            return .refused("\(what): \(holder) has it", fix: "publish another port, or mesh rm \(holder)")
+        }
+        guard port.line.hasSocket(of: line), port.line.target == line.target, let code = port.result else {
+            return .underWay
+        }
+        let failure = PortFailure(code)
+        if code == 0 || failure == .noAddress && hosts.scope == .domain { return nil }
+        return .refused(
+            "\(what): \(errorText(code))",
+            fix: failure == .other ? "publish another port" : line.fix(for: failure))
+    }
+}

@@ -1,0 +1,115 @@
+// How the published ports of an applied workload are opened.
+//
+// Only one program can have a port of a host. So the workload's config publishes nothing: its order carries the ports, and each
+// host's gateway opens them. Hosts of earlier releases know no gateway. For them a domain has a second order, that of a door
+// (`mesh/NAMESPACE-NAME`), which hosts with a gateway pass over.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+struct PortPublishing {
+    private enum Way {
+        case gateway
+        /// A door on every host.
+        case door
+        /// The only instance opens them itself.
+        case direct
+    }
+
+    /// Inside the door's own network, one for each published port.
+    private static let firstPort: UInt16 = 10_001
+    /// A workload with more would take too much of the gateway's list.
+    private static let gatewayPortsMaximum = Limits.configurationListMaximum / 4
+
+    let scope: OrderScope
+    let paths: MeshPaths
+
+    /// The workload as its order has it, and its door where it has one.
+    ///
+    /// - Parameter former: the spec that holds so far.
+    func split(_ workload: AppliedWorkload, after former: WorkloadSpec?) -> [AppliedWorkload] {
+        let lines = workload.configuration.publish.filter { $0.callee == nil }
+        let name = workload.spec.workload
+        // A spec that this host has followed alone is split already.
+        let published = lines.isEmpty ? workload.spec.published : lines
+        guard !published.isEmpty else { return [workload] }
+        let way = lines.isEmpty ? .gateway : way(of: workload, lines, after: former)
+        guard way != .direct else { return [workload] }
+        var inner = workload
+        inner.configuration.publish.removeAll { $0.callee == nil }
+        inner.configuration.accept(name.door, for: published)
+        if way == .gateway {
+            inner.configuration.accept(.gateway, for: published)
+            inner.spec.published = published
+        }
+        return way == .gateway && scope == .host ? [inner] : [inner, door(of: workload, published)]
+    }
+
+    /// The gateway, unless it would stop or restart something that works by an earlier release's way.
+    private func way(of workload: AppliedWorkload, _ lines: [Publication], after former: WorkloadSpec?) -> Way
+    {
+        let place = workload.spec.place
+        var isSingle = scope == .host && place.range?.most ?? 1 <= 1
+        if case .number(2...) = place.count { isSingle = false }
+        guard lines.count <= PortPublishing.gatewayPortsMaximum, scope == .domain || mayRunGateway else {
+            return isSingle ? .direct : .door
+        }
+        if former?.published.isEmpty == false { return .gateway }
+        let (name, domain) = (workload.spec.workload, TrustFiles.ownDomain(paths))
+        guard isSingle else {
+            // Sidecars of earlier releases ask the policy about the gateway by its own name.
+            return allows(name.door, name, lines) && !allows(.gateway, name, lines) ? .door : .gateway
+        }
+        if former?.readConfiguration(trustDomain: domain)?.publish.contains(where: { $0.callee == nil })
+            == true,
+            !SpecChange(from: former, to: workload, trustDomain: domain).needsStart
+        {
+            return .direct
+        }
+        // A gateway knows the name alone, and a rule may allow clients by the instance's version or executable.
+        return PolicySubject.outside.map { allows($0.workload, name, lines) } == false ? .direct : .gateway
+    }
+
+    /// False for a user of root's node, and on a host whose issuer may not name mesh's own workloads.
+    private var mayRunGateway: Bool {
+        guard geteuid() == 0 || FileStatus(MeshPaths.systemNodeFolder) == nil else { return false }
+        let names = (try? TrustFiles(paths))??.issuer?.contents.names
+        return names?.contains { $0.matches(.gateway) } ?? true
+    }
+
+    /// Whether the policy in force allows these two names a flow at each port.
+    private func allows(_ caller: WorkloadName, _ callee: WorkloadName, _ lines: [Publication]) -> Bool {
+        guard let policy = (try? HeldPolicy.compiled(paths)) ?? nil else { return true }
+        return lines.allSatisfy { line in
+            let question = PolicyQuestion(
+                from: PolicySubject(caller), to: PolicySubject(callee),
+                port: ServicePort(line.target, line.port.protocol))
+            return policy.verdict(question, at: PolicyTime(KeyFiles.now())).isAllowed
+        }
+    }
+
+    private func door(of workload: AppliedWorkload, _ published: [Publication]) -> AppliedWorkload {
+        let name = workload.spec.workload
+        var door = WorkloadConfiguration(workload: name.door)
+        door.command = PortTarget.command
+        door.datapath = workload.configuration.datapath
+        door.place.count = .eachHost
+        for (index, publication) in published.enumerated() {
+            let port = PortPublishing.firstPort + UInt16(index)
+            var own = publication
+            own.target = port
+            door.publish.append(own)
+            let way = PortTarget(
+                port: ServicePort(port, publication.port.protocol), callee: name, target: publication.target)
+            door.command.append(way.word)
+            let call = WorkloadConfiguration.Call(target: name, port: publication.target)
+            if !door.calls.contains(call) { door.calls.append(call) }
+        }
+        return AppliedWorkload(door, source: workload.spec.source, folder: "/")
+    }
+}

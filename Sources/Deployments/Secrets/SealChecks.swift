@@ -1,0 +1,63 @@
+// The hosts that keep orders from being sealed, for `mesh check` and `mesh apply`.
+
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SidecarProtocol
+import Workloads
+
+package enum SealChecks {
+    private static let fix = "install this release there, and type mesh upgrade --local"
+
+    /// Nothing for a host alone.
+    package static func findings(_ paths: MeshPaths) -> [Finding] {
+        guard let domain = DomainHosts.running(paths), let all = try? domain.all(), all.count > 1 else {
+            return []
+        }
+        let earlier = EarlierHosts(all, paths)
+        var findings: [Finding] = earlier.names.sorted { $0.key < $1.key }.map { host, patterns in
+            let names = patterns.filter { $0 != .meshOwn }.map(\.description).joined(separator: ", ")
+            return .note(
+                "secrets",
+                names.isEmpty
+                    ? "\(host) runs an earlier release, which can't read sealed orders: it gets no new work"
+                    : "\(host) runs an earlier release, so every host can read the orders of \(names)",
+                fix: fix)
+        }
+        let nodes: [String] = KnownHosts.saved(paths).values.filter { host in
+            let isKnown = !host.names.isEmpty || host.name == ImageHost.ownName(paths)
+            return isKnown && !host.readsSealedOrders && earlier.names[host.name] == nil
+                && all.contains { $0.hostStatus.host == host.name }
+        }.map(\.name)
+        findings += nodes.sorted().map {
+            .note(
+                "secrets", "the node of \($0) is of an earlier release, so orders may go unsealed", fix: fix)
+        }
+        return findings.isEmpty
+            ? [.ok("secrets", "orders are sealed for the hosts that may run them")] : findings
+    }
+
+    /// Where hosts that may not run these workloads will read their orders.
+    static func note(of names: Set<WorkloadName>, _ domain: DomainHosts) throws -> String? {
+        let (all, paths) = (try domain.all(), domain.runner.paths)
+        let earlier = EarlierHosts(all, paths)
+        let plain = names.filter(earlier.needPlainText)
+        let guests: [String] = KnownHosts.saved(paths).values.filter { host in
+            !host.names.isEmpty && plain.contains { name in !host.names.contains { $0.matches(name) } }
+        }.map(\.name)
+        guard !guests.isEmpty else { return nil }
+        return
+            "note: \(guests.sorted().joined(separator: ", ")) can read these orders, since hosts of an earlier"
+            + " release need them unsealed; see mesh check"
+    }
+}
+
+extension EarlierHosts {
+    init(_ all: [DomainHosts.Host], _ paths: MeshPaths) {
+        self.init(
+            all.map { ($0.hostStatus, $0.isAlive) }, known: KnownHosts.saved(paths),
+            own: ImageHost.ownName(paths) ?? "")
+    }
+}

@@ -1,0 +1,142 @@
+// Queries to several hosts at once, through one sidecar.
+//
+// Theory of operation
+//
+//   Each call has a child process, which connects, proves this host's keys and passes the answers on. So no host holds up
+//   another, and a host whose answers aren't read waits. A host is silent if it isn't connected within the timeout, or has
+//   said nothing for 2 s while its heartbeats have stopped.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Placement
+import Workloads
+
+package final class HostCalls {
+    package enum Event {
+        case bytes([UInt8])
+        case done
+        case failed(Complaint)
+    }
+
+    private struct Call {
+        let process: pid_t
+        let stream: FrameStream
+        var heardAt = monotonicMilliseconds()
+        var isConnected = false
+    }
+
+    /// Two seconds, unless MESH_HOST_TIMEOUT names others.
+    package static var timeoutMilliseconds: Int {
+        let seconds = getenv("MESH_HOST_TIMEOUT").flatMap { Int(String(cString: $0)) } ?? 2
+        return min(max(seconds, 1), 3_600) * 1_000
+    }
+
+    private let hosts: [String]
+    private let paths: MeshPaths
+    private let socket: HostSocket
+    private var calls: [String: Call] = [:]
+    private var living: (hosts: Set<String>?, at: Int) = (nil, .min)
+    private var retriesAt = 0
+
+    package init(_ hosts: [String], _ paths: MeshPaths) throws {
+        (self.hosts, self.paths, socket) = (hosts, paths, try HostSocket(calling: hosts, paths))
+    }
+
+    deinit { for host in open { end(host) } }
+
+    /// The hosts that have more to say.
+    package var open: [String] { Array(calls.keys) }
+
+    package func start(_ query: HostQuery, at host: String) {
+        guard let (own, theirs) = try? FrameStream.pair() else { return }
+        let process = mesh_fork()
+        guard process != 0 else { relay(query, host, to: theirs) }
+        close(theirs.descriptor)
+        calls[host] = Call(process: process, stream: own)
+    }
+
+    /// Calls the hosts again whose calls have failed, and whose heartbeats come.
+    package func resume(_ query: (String) -> HostQuery) {
+        guard calls.count < hosts.count, monotonicMilliseconds() >= retriesAt else { return }
+        retriesAt = monotonicMilliseconds() + 2_000
+        for host in hosts where calls[host] == nil && isAlive(host) { start(query(host), at: host) }
+    }
+
+    /// At most one of each host. A call ends with `done` or `failed`.
+    package func events(of hosts: [String], milliseconds: Int32 = 100) -> [(host: String, event: Event)] {
+        let hosts = hosts.filter { calls[$0] != nil }
+        var polled = hosts.map { pollfd(fd: calls[$0]!.stream.descriptor, events: Int16(POLLIN), revents: 0) }
+        poll(&polled, nfds_t(polled.count), milliseconds)
+        _ = socket.launch.news()
+        return zip(hosts, polled).compactMap { host, polled in
+            guard let event = polled.revents == 0 ? silence(of: host) : receive(from: host) else {
+                return nil
+            }
+            if case .bytes = event {} else { end(host) }
+            return (host, event)
+        }
+    }
+
+    private func receive(from host: String) -> Event? {
+        calls[host]?.heardAt = monotonicMilliseconds()
+        switch try? calls[host].map({
+            try HostMessage(canonical: try $0.stream.receive(atMost: HostMessage.bytesMaximum + 16))
+        }) {
+        case .more?:
+            calls[host]?.isConnected = true
+            return nil
+        case .bytes(let bytes)?: return .bytes(bytes)
+        case .done?: return .done
+        case .refused(let what, let fix)?: return .failed(Complaint(what, fix: fix))
+        default: return .failed(.silence)
+        }
+    }
+
+    private func silence(of host: String) -> Event? {
+        guard let call = calls[host] else { return nil }
+        let quiet = monotonicMilliseconds() - call.heardAt
+        let isSilent =
+            quiet > 2_000 && !isAlive(host) || quiet > HostCalls.timeoutMilliseconds && !call.isConnected
+        return isSilent ? .failed(.silence) : nil
+    }
+
+    private func isAlive(_ host: String) -> Bool {
+        if monotonicMilliseconds() > living.at + 500 {
+            let all = (try? DomainHosts.running(paths)?.all()) ?? []
+            living = (
+                all.isEmpty ? nil : Set(all.filter(\.isAlive).map(\.hostStatus.host)), monotonicMilliseconds()
+            )
+        }
+        return living.hosts?.contains(host) ?? true
+    }
+
+    private func end(_ host: String) {
+        guard let call = calls.removeValue(forKey: host) else { return }
+        close(call.stream.descriptor)
+        guard call.process > 0 else { return }
+        kill(call.process, SIGKILL)
+        waitpid(call.process, nil, 0)
+    }
+
+    /// The child process.
+    private func relay(_ query: HostQuery, _ host: String, to parent: FrameStream) -> Never {
+        mesh_set_parent_death_signal(SIGKILL)
+        do {
+            let connection = try socket.dial(host, milliseconds: HostCalls.timeoutMilliseconds, insists: true)
+            let link = try HostLink(connection, to: host, paths)
+            link.stopWatchingPeer()
+            try link.send(.query(query.encoded))
+            try parent.send(HostMessage.more.encoded())
+            while true {
+                let message = try link.answer(within: 0)
+                try parent.send(message.encoded())
+                if message == .done { break }
+            }
+        } catch {
+            let complaint = Complaint(error)
+            try? parent.send(HostMessage.refused(what: complaint.what, fix: complaint.fix).encoded())
+        }
+        _exit(0)
+    }
+}

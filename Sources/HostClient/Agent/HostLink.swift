@@ -1,0 +1,225 @@
+// A connection between two hosts, on which each knows what the other one may run and operate.
+//
+// Theory of operation
+//
+//   Any host may name a workload `mesh/…`, so the sidecars' session proves no more than membership. Inside it the two ends
+//   run Noise NN, and sign its hash with their issuers' keys, the caller also with its operator's key if it has one. The
+//   certificates of these keys say for which names a host may have data, or decide about it.
+
+import Glibc
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SidecarProtocol
+import Workloads
+
+/// The other end of a link, as its certificates describe it.
+package struct HostPeer {
+    package let host: String
+    package let runs: [IdentityPattern]
+    package var operates: [IdentityPattern] = []
+
+    package func mayRun(_ workloads: [String]) -> Bool { HostPeer.covers(runs, workloads) }
+    package func mayOperate(_ workloads: [String]) -> Bool { HostPeer.covers(operates, workloads) }
+
+    private static func covers(_ patterns: [IdentityPattern], _ workloads: [String]) -> Bool {
+        !workloads.isEmpty
+            && workloads.allSatisfy { text in
+                (try? WorkloadName(argument: text)).map { name in patterns.contains { $0.matches(name) } }
+                    ?? false
+            }
+    }
+
+    /// Nil unless the domain stands by this certificate of a host now.
+    init?(issuer: Certificate, _ bundle: TrustBundle, revoked: Set<[UInt8]>, at now: WallTime) {
+        guard issuer.kind == .issuer, case .host(let host)? = issuer.subject,
+            issuer.trustDomain == bundle.trustDomain, now < issuer.notAfter,
+            bundle.root(of: issuer) != nil,
+            !issuer.revocableKeyIDs.contains(where: { revoked.contains($0) })
+        else { return nil }
+        (self.host, runs) = (host, issuer.contents.names)
+    }
+
+    /// This host.
+    package static func own(_ paths: MeshPaths) -> HostPeer? {
+        guard let files = try? TrustFiles(paths), let issuer = files.issuer else { return nil }
+        return HostPeer(issuer: issuer, files.bundle, revoked: [], at: KeyFiles.now())
+    }
+}
+
+package final class HostLink {
+    private static let pattern = HandshakePattern(name: "NN", messages: [[.e], [.e, .ee]])
+    private static let recordBytes = 60_000
+    /// For one step of the other side, which may copy or sync a whole volume meanwhile.
+    package static let workSeconds = 3_600
+    package static let silenceSeconds = 20
+
+    package private(set) var stream: FrameStream
+    package private(set) var peer: HostPeer!
+    private var transport: NoiseTransport
+    private var socket: HostSocket?
+    private let isCaller: Bool
+    /// The peer's issuer's, then its operator's key's.
+    private var proved: [Certificate] = []
+
+    package convenience init(to host: String, _ paths: MeshPaths) throws {
+        let socket = try HostSocket(calling: [host], paths)
+        try self.init(try socket.dial(host), to: host, paths)
+        self.socket = socket
+    }
+
+    /// - Parameter descriptor: is closed with the link.
+    package convenience init(_ descriptor: Int32, to host: String, _ paths: MeshPaths) throws {
+        try self.init(descriptor, isCaller: true, paths)
+        guard peer.host == host else {
+            throw Complaint(
+                "\(peer.host) answers in its place", fix: "look at that host, and remove it if in doubt")
+        }
+    }
+
+    package init(_ descriptor: Int32, isCaller: Bool, _ paths: MeshPaths) throws {
+        self.isCaller = isCaller
+        _ = prepareBulkCipher()
+        var on: Int32 = 1
+        setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
+        stream = FrameStream(descriptor: descriptor)
+        stream.setTimeout(seconds: HostLink.silenceSeconds)
+        var state = HandshakeState(
+            pattern: HostLink.pattern, initiator: isCaller, prologue: Array("mesh/1 volumes".utf8), s: nil,
+            e: X25519KeyPair(secret: try KeyFiles.random()), rs: nil)
+        while !state.isComplete {
+            if state.isOurTurn {
+                try stream.send(try state.writeMessage(payload: []))
+            } else {
+                _ = try state.readMessage(try stream.receive(atMost: 1_024))
+            }
+        }
+        transport = state.split()
+        try prove(isCaller: isCaller, paths)
+    }
+
+    deinit { if isCaller { close(stream.descriptor) } }
+
+    private func prove(isCaller: Bool, _ paths: MeshPaths) throws {
+        guard let files = try TrustFiles(paths), let issuer = files.issuer else {
+            throw Complaint("this host is in no domain", fix: "see mesh hosts")
+        }
+        func proof(_ certificate: Certificate, _ key: SigningKeyPair) -> CBOR {
+            let body = transport.handshakeHash + [isCaller ? 1 : 0]
+            let signed = SignedBytes(body: body, context: .volumeLink, signedBy: key)
+            return .array([.bytes(certificate.encoded), .bytes(signed.encoded())])
+        }
+        var proofs = [proof(issuer, SigningKeyPair(seed: try KeyFiles.key(paths.issuerKeyFile)))]
+        if isCaller, let key = try OperatorKey.own(paths) { proofs.append(proof(key.certificate, key.key)) }
+        try send(CBOR.array(proofs).encoded())
+        proved = HostLink.certificates(
+            in: try receive(atMost: HostLink.recordBytes),
+            signing: transport.handshakeHash + [isCaller ? 0 : 1])
+        try checkPeer(paths)
+        // A transfer from a lost home must not keep the copy locked when a takeover needs it.
+        stream.isPeerAlive = { [host = peer.host] in
+            let known = try? DomainHosts.running(paths)?.all()
+            return known?.first { $0.hostStatus.host == host }?.isAlive ?? true
+        }
+    }
+
+    /// Judges the peer's certificates by the trust bundle and the policy of this moment.
+    package func checkPeer(_ paths: MeshPaths) throws {
+        let revoked = HeldPolicy.revokedKeyIDs(paths)
+        guard let bundle = try TrustFiles(paths)?.bundle, let first = proved.first,
+            var other = HostPeer(issuer: first, bundle, revoked: revoked, at: KeyFiles.now())
+        else { throw Complaint("it has no valid certificate of this domain", fix: "see mesh hosts") }
+        for key in proved.dropFirst() where OperatorKey.objection(key, key.signingKey, bundle, revoked) == nil
+        {
+            other.operates += key.contents.names
+        }
+        peer = other
+    }
+
+    /// For a caller that watches the peer's life itself.
+    package func stopWatchingPeer() { stream.isPeerAlive = nil }
+
+    /// The certificates whose keys have signed this very body.
+    static func certificates(in proofs: [UInt8], signing body: [UInt8]) -> [Certificate] {
+        guard case .array(let items)? = try? CBOR(canonical: proofs) else { return [] }
+        return items.prefix(2).compactMap { item in
+            guard case .array(let parts) = item, parts.count == 2, case .bytes(let first) = parts[0],
+                case .bytes(let second) = parts[1], let certificate = try? Certificate(canonical: first),
+                let signed = try? SignedBytes(canonical: second), signed.body == body,
+                signed.isValid(context: .volumeLink, signedBy: certificate.signingKey)
+            else { return nil }
+            return certificate
+        }
+    }
+
+    // MARK: Messages
+
+    /// In records, of which the last one is shorter than the others.
+    package func send(_ message: [UInt8]) throws {
+        for start in stride(from: 0, through: message.count, by: HostLink.recordBytes) {
+            let count = min(HostLink.recordBytes, message.count - start)
+            let sealed = try [UInt8](unsafeUninitializedCapacity: count + AEAD.tagByteCount) { out, filled in
+                try message.withUnsafeBytes { [out] bytes in
+                    try transport.send.seal(
+                        payload: UnsafeRawBufferPointer(rebasing: bytes[start..<start + count]),
+                        into: UnsafeMutableRawBufferPointer(out))
+                }
+                filled = count + AEAD.tagByteCount
+            }
+            try stream.send(sealed)
+        }
+    }
+
+    package func receive(atMost limit: Int) throws -> [UInt8] {
+        var message: [UInt8] = []
+        while true {
+            var record = try stream.receive(atMost: HostLink.recordBytes + AEAD.tagByteCount)
+            guard record.count >= AEAD.tagByteCount, message.count + record.count - AEAD.tagByteCount <= limit
+            else { throw HostMessage.unexpected }
+            try record.withUnsafeMutableBytes {
+                try transport.receive.open(ciphertext: UnsafeRawBufferPointer($0), into: $0)
+            }
+            record.removeLast(AEAD.tagByteCount)
+            message += record
+            if record.count < HostLink.recordBytes { return message }
+        }
+    }
+
+    package func send(_ message: HostMessage) throws { try send(message.encoded()) }
+
+    /// Throws the other side's refusal.
+    package func answer(within seconds: Int = workSeconds) throws -> HostMessage {
+        stream.setTimeout(seconds: seconds)
+        defer { stream.setTimeout(seconds: 3 * HostLink.silenceSeconds) }
+        guard let message = try? HostMessage(canonical: try receive(atMost: HostMessage.bytesMaximum))
+        else {
+            throw Complaint("the connection broke off", fix: "see mesh hosts")
+        }
+        if case .refused(let what, let fix) = message { throw Complaint(what, fix: fix) }
+        return message
+    }
+
+    package func answerBytes(within seconds: Int) throws -> [UInt8] {
+        guard case .bytes(let bytes) = try answer(within: seconds) else { throw HostMessage.unexpected }
+        return bytes
+    }
+
+    /// Sends a request, and waits until it is done.
+    @discardableResult
+    package func ask(_ request: HostMessage) throws -> HostMessage {
+        try send(request)
+        return try answer()
+    }
+}
+
+extension Complaint {
+    /// Runs something that concerns another host, and names that host in its failure.
+    @discardableResult
+    package static func at<Value>(_ host: String, _ body: () throws -> Value) throws(Complaint) -> Value {
+        do { return try body() } catch {
+            let complaint = Complaint(error)
+            throw Complaint("\(host): \(complaint.what)", fix: complaint.fix)
+        }
+    }
+}

@@ -1,0 +1,126 @@
+// Sockets of the mesh for a process that stays outside of it, since it needs the host's volumes and processes.
+//
+// A small workload makes the sockets behind its sidecar, hands them over, and lives until the channel is closed.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Workloads
+
+package final class HostSocket {
+    /// No verb of the command's own.
+    package static let verb = "host-socket"
+    private static let port: UInt16 = 5_001
+    private static let prefix = "agent-"
+    package static let caller = "mesh/host-call"
+
+    package let launch: ForwardLaunch
+    /// The listener; -1 for a caller.
+    package private(set) var descriptor: Int32 = -1
+
+    /// Whether a workload is one of the two that carry these connections.
+    package static func isCarrier(_ workload: String) -> Bool {
+        workload == caller || workload.hasPrefix("mesh/" + prefix)
+    }
+
+    /// At which other hosts call this one: `mesh/agent-HOST`.
+    package init(listeningAs host: String, _ paths: MeshPaths) throws {
+        let options = ["--serve", "\(HostSocket.port)", "--accept", HostSocket.caller]
+        launch = try HostSocket.start("mesh/\(HostSocket.prefix)\(host)", options, [], paths, tries: 3)
+        descriptor = try HostSocket.receive(from: launch.channel, milliseconds: 20_000)
+    }
+
+    /// One sidecar for calls to all these hosts.
+    package init(calling hosts: [String], _ paths: MeshPaths) throws {
+        let options = hosts.flatMap { ["--call", "mesh/\(HostSocket.prefix)\($0):\(HostSocket.port)"] }
+        launch = try HostSocket.start(HostSocket.caller, options, ["call"], paths, tries: 3)
+    }
+
+    /// A connection to one of them, which the caller closes. Children of this process may dial, too, and at once.
+    ///
+    /// - Parameter insists: tries again until the time is over, for a host that is just beginning to listen.
+    package func dial(_ host: String, milliseconds: Int = 20_000, insists: Bool = false) throws -> Int32 {
+        let (own, theirs) = try FrameStream.pair()
+        defer { close(own.descriptor) }
+        let request = [insists ? 1 : 0] + Array(host.utf8)
+        mesh_send(launch.channel, request, request.count, [theirs.descriptor], 1)
+        close(theirs.descriptor)
+        return try HostSocket.receive(from: own.descriptor, milliseconds: milliseconds)
+    }
+
+    private static func receive(from channel: Int32, milliseconds: Int) throws(Complaint) -> Int32 {
+        var polled = pollfd(fd: channel, events: Int16(POLLIN), revents: 0)
+        var (byte, socket, count, sender) = (UInt8(0), Int32(-1), 0, pid_t(0))
+        guard poll(&polled, 1, Int32(clamping: milliseconds)) == 1,
+            mesh_receive(channel, &byte, 1, &socket, 1, &count, &sender) == 1, count == 1
+        else { throw .silence }
+        return socket
+    }
+
+    /// A launch fails while mesh's executables are being touched, as by an upgrade.
+    private static func start(
+        _ name: String, _ options: [String], _ words: [String], _ paths: MeshPaths, tries: Int
+    ) throws -> ForwardLaunch {
+        let command = ["--", try ProgramSearch.installed(), verb] + words
+        let launch = try ForwardLaunch(["--name", name, "--join"] + options + command, in: paths)
+        do { try launch.awaitRelay() } catch {
+            launch.end()
+            close(launch.complaints)
+            guard tries > 1 else { throw error }
+            return try start(name, options, words, paths, tries: tries - 1)
+        }
+        return launch
+    }
+
+    deinit {
+        if descriptor >= 0 { close(descriptor) }
+        launch.end()
+        close(launch.complaints)
+    }
+
+    /// The workload's program.
+    package static func run(isCaller: Bool) -> Never {
+        mesh_send(STDIN_FILENO, [1] as [UInt8], 1, nil, 0)
+        if !isCaller { hand(Sockets.listen(on: port), to: STDIN_FILENO) }
+        signal(SIGCHLD, SIG_IGN)
+        var request = [UInt8](repeating: 0, count: 128)
+        var (reply, count, sender) = (Int32(-1), 0, pid_t(0))
+        while case let size = mesh_receive(STDIN_FILENO, &request, request.count, &reply, 1, &count, &sender),
+            size > 0
+        {
+            guard count == 1 else { continue }
+            if mesh_fork() == 0 {
+                mesh_set_parent_death_signal(SIGKILL)
+                let callee = "\(prefix)\(String(decoding: request[1..<size], as: UTF8.self)).mesh:\(port)"
+                var (socket, polled) = (dial(callee), pollfd(fd: reply, events: Int16(POLLIN), revents: 0))
+                while socket < 0, request[0] == 1, poll(&polled, 1, 100) == 0 { socket = dial(callee) }
+                hand(socket, to: reply)
+                _exit(0)
+            }
+            close(reply)
+        }
+        exit(0)
+    }
+
+    private static func hand(_ socket: Int32, to channel: Int32) {
+        guard socket >= 0, mesh_send(channel, [1] as [UInt8], 1, [socket], 1) == 1 else { _exit(1) }
+        close(socket)
+    }
+
+    private static func dial(_ callee: String) -> Int32 {
+        guard var address = Sockets.resolve(callee) else { return -1 }
+        let socket = Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+        let result = withUnsafePointer(to: &address) {
+            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+                connect(socket, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
+            }
+        }
+        if result != 0 { close(socket) }
+        return result == 0 ? socket : -1
+    }
+}
+
+extension Complaint {
+    /// Of another host.
+    package static let silence = Complaint("it doesn't answer", fix: "see mesh hosts")
+}

@@ -1,0 +1,152 @@
+// One run of a program by order, from this side: its streams, its signals, its end.
+//
+// Theory of operation
+//
+//   The program writes into this process's own standard output where that is a file or a pipe, and what comes through it
+//   never comes by here. In place of all else there is a pipe, or with -t a terminal for the program alone, and this
+//   process passes on what they carry: a workload gets neither a socket of the host nor the terminal of its caller.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Primitives
+import Workloads
+
+package struct OrderedRun {
+    package enum End: Equatable {
+        /// By the status of wait(2).
+        case program(waitStatus: Int32)
+        /// The workload has ended first.
+        case workload
+    }
+
+    private let socket: OrdersSocket
+    private let terminal: CallersTerminal?
+    private let signals: Int32
+    private var input: StreamRelay?
+    private var outputs: [StreamRelay] = []
+
+    package init(_ order: ProgramOrder, isInteractive: Bool, at socket: OrdersSocket) throws(Complaint) {
+        self.socket = socket
+        // Before the terminal changes: none of them may leave it as it is then.
+        signals = TakenSignals.descriptor(
+            order.hasTerminal
+                ? TakenSignals.ending + [SIGWINCH] : TakenSignals.ending + [SIGUSR1, SIGUSR2])
+        var streams = try ProgramStreams(owner: socket.owner)
+        if order.hasTerminal {
+            let pseudo = try PseudoTerminal(owner: socket.owner)
+            streams.useTerminal(pseudo, isInteractive: isInteractive)
+            terminal = CallersTerminal(of: pseudo)
+        } else {
+            try streams.usePipes(isInteractive: isInteractive)
+            terminal = nil
+        }
+        (input, outputs) = (streams.input, streams.outputs)
+        let file = mesh_memory_file("order")
+        guard file >= 0, writeAll(file, order.encoded()) else {
+            throw Complaint("the request is too large: \(errorText(errno))", fix: "shorten the command")
+        }
+        let request = ProgramRequest.begin.encoded()
+        // Where this fails the other end has closed, which the reading shows.
+        mesh_send(socket.descriptor, request, request.count, [file] + streams.program, 4)
+        close(file)
+        streams.close()
+    }
+
+    // MARK: While it runs
+
+    package mutating func run() throws(Complaint) -> End {
+        terminal?.begin()
+        defer { terminal?.end() }
+        while true {
+            var polled = [signals, socket.descriptor].map {
+                pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
+            }
+            polled += outputs.map(\.reading)
+            if let input { polled += [input.reading, input.writing] }
+            poll(&polled, nfds_t(polled.count), -1)
+            if polled[0].revents != 0 { passSignals() }
+            for index in outputs.indices where polled[2 + index].revents != 0 { outputs[index].pass() }
+            if polled[(2 + outputs.count)...].contains(where: { $0.revents != 0 }) { input?.pass() }
+            if polled[1].revents != 0, let end = try takeReport() {
+                for index in outputs.indices { outputs[index].drain() }
+                return end
+            }
+        }
+    }
+
+    private func passSignals() {
+        var signal = mesh_signal()
+        while mesh_read_signal(signals, &signal) == 0 {
+            if signal.number == SIGWINCH {
+                terminal?.passSize()
+                continue
+            }
+            // What the keyboard sends is for all that the program has started.
+            let request = ProgramRequest.signal(signal.number, toGroup: signal.code > 0).encoded()
+            mesh_send(socket.descriptor, request, request.count, nil, 0)
+        }
+    }
+
+    private func takeReport() throws(Complaint) -> End? {
+        var buffer = [UInt8](repeating: 0, count: 65_536)
+        let count = recv(socket.descriptor, &buffer, buffer.count, 0)
+        if count < 0, errno == EINTR { return nil }
+        guard count > 0 else { return .workload }
+        switch try? ProgramReport(canonical: Array(buffer[..<count])) {
+        case .ended(let status)?: return .program(waitStatus: status)
+        case .notStarted(let what, let fix, let code)?:
+            throw Complaint(
+                what, fix: fix.isEmpty ? "see mesh status \(socket.workload)" : fix, exitCode: code)
+        case nil:
+            throw Complaint(
+                "\(socket.workload) answers in a way that isn't known",
+                fix: "restart it, or use the mesh that it was started by")
+        }
+    }
+
+    // MARK: The end
+
+    /// Ends this process as the program ended.
+    package static func end(_ end: End) -> Never {
+        switch end {
+        case .workload:
+            StandardError.write("mesh: the workload has ended, and the program with it\n")
+            exit(128 + SIGKILL)
+        case .program(let status):
+            let signal = status & 0x7F
+            guard signal != 0 else { exit(status >> 8 & 0xFF) }
+            var none = rlimit(rlim_cur: 0, rlim_max: 0)
+            setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &none)
+            var nothing = sigset_t()
+            sigemptyset(&nothing)
+            mesh_reset_signals(&nothing, &nothing)
+            kill(getpid(), signal)
+            exit(128 + signal)
+        }
+    }
+
+    package static let ownFailure: Int32 = 125
+
+    /// Names the descriptor of an order from another host (`ProgramServer`).
+    package static let orderVariable = "MESH_EXEC_ORDER"
+}
+
+/// Signals that come by a descriptor, unless they were ignored, as by nohup(1).
+package enum TakenSignals {
+    package static let ending = [SIGINT, SIGQUIT, SIGTERM, SIGHUP]
+
+    package static func descriptor(_ signals: [Int32]) -> Int32 {
+        var taken = sigset_t()
+        sigemptyset(&taken)
+        for signal in signals {
+            var action = sigaction()
+            sigaction(signal, nil, &action)
+            if unsafeBitCast(action.__sigaction_handler.sa_handler, to: Int.self) != 1 {
+                sigaddset(&taken, signal)
+            }
+        }
+        sigprocmask(SIG_BLOCK, &taken, nil)
+        return mesh_signal_descriptor(&taken)
+    }
+}

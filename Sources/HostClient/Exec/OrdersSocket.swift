@@ -1,0 +1,54 @@
+// The connection to the one instance that is meant: of several the one with the lowest number, else the oldest.
+
+import Glibc
+import HostSupport
+import Workloads
+
+package struct OrdersSocket {
+    let descriptor: Int32
+    /// As it is named to people.
+    let workload: String
+    /// Whose the workload's programs are.
+    let owner: UInt32
+
+    /// Goes by the instances' folders, and not by their sidecars, which may just be replaced.
+    package init(of name: String, in paths: MeshPaths) throws(Complaint) {
+        var found: [(instance: Instance, socket: Int32)] = []
+        for folder in Instance.folders(in: paths) {
+            let instance = Instance(folder: folder, status: .failure(.gone), paths: paths)
+            guard instance.isCalled(name) else { continue }
+            let socket = socket(AF_UNIX, Int32(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue), 0)
+            if connectUnix(socket, to: folder + "/" + MeshPaths.ordersSocketName) {
+                found.append((instance, socket))
+            } else {
+                close(socket)
+            }
+        }
+        func rank(_ instance: Instance) -> (UInt32, UInt64) {
+            (instance.number ?? .max, Instance.launch(in: instance.folder)?.begun ?? .max)
+        }
+        guard let first = found.min(by: { rank($0.instance) < rank($1.instance) }) else {
+            throw OrdersSocket.missing(name, in: paths)
+        }
+        for other in found where other.socket != first.socket { close(other.socket) }
+        let workloads = Set(found.map(\.instance.workload)).sorted()
+        guard workloads.count == 1 else {
+            close(first.socket)
+            throw Complaint(
+                "\"\(name)\" means several workloads", fix: "use one of: \(workloads.joined(separator: ", "))"
+            )
+        }
+        descriptor = first.socket
+        workload = first.instance.workload
+        owner = FileStatus(first.instance.folder)?.owner ?? geteuid()
+    }
+
+    private static func missing(_ name: String, in paths: MeshPaths) -> Complaint {
+        do throws(Complaint) {
+            let running = try Instance.named(name, in: paths)
+            return Complaint(
+                "\(running[0].workload) takes no requests: an earlier mesh started it, or it is ending",
+                fix: "restart it")
+        } catch { return error }
+    }
+}

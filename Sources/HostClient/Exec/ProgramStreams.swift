@@ -1,0 +1,149 @@
+// What a program by order has as standard input, output and error, and what stands for it on this side.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+
+package struct ProgramStreams {
+    /// The program's, in their order.
+    private(set) var program: [Int32] = [-1, -1, -1]
+    private(set) var input: StreamRelay?
+    private(set) var outputs: [StreamRelay] = []
+    /// Those of `program` that are nobody else's here.
+    private var made: [Int32] = []
+    private let owner: UInt32
+
+    init(owner: UInt32) throws(Complaint) {
+        self.owner = owner
+        let null = open("/dev/null", O_RDWR | O_CLOEXEC)
+        guard null >= 0 else {
+            throw Complaint(
+                "/dev/null can't be opened: \(errorText(errno))", fix: "make it: mknod /dev/null c 1 3")
+        }
+        program[0] = null
+        made = [null]
+    }
+
+    mutating func useTerminal(_ terminal: PseudoTerminal, isInteractive: Bool) {
+        program = [terminal.programs, terminal.programs, terminal.programs]
+        made.append(terminal.programs)
+        if isInteractive { input = StreamRelay(from: STDIN_FILENO, to: terminal.own, endsSink: false) }
+        outputs = [StreamRelay(from: terminal.own, to: STDOUT_FILENO, endsSink: false)]
+    }
+
+    mutating func usePipes(isInteractive: Bool) throws(Complaint) {
+        if isInteractive {
+            program[0] = STDIN_FILENO
+            if !ProgramStreams.isHandedOn(STDIN_FILENO) {
+                let (reading, writing) = try ProgramStreams.pipe(owner: owner)
+                program[0] = reading
+                made.append(reading)
+                _ = fcntl(writing, F_SETFL, O_NONBLOCK)
+                input = StreamRelay(from: STDIN_FILENO, to: writing, endsSink: true)
+            }
+        }
+        for stream in [STDOUT_FILENO, STDERR_FILENO] {
+            program[Int(stream)] = stream
+            guard !ProgramStreams.isHandedOn(stream) else { continue }
+            let (reading, writing) = try ProgramStreams.pipe(owner: owner)
+            program[Int(stream)] = writing
+            made.append(writing)
+            _ = fcntl(reading, F_SETFL, O_NONBLOCK)
+            outputs.append(StreamRelay(from: reading, to: stream, endsSink: false))
+        }
+    }
+
+    /// Once the program has them.
+    func close() { for descriptor in made { Glibc.close(descriptor) } }
+
+    /// Pipes and plain files lead nowhere else.
+    private static func isHandedOn(_ stream: Int32) -> Bool {
+        var status = stat()
+        guard fstat(stream, &status) == 0 else { return false }
+        switch status.st_mode & S_IFMT {
+        case S_IFIFO: return true
+        case S_IFREG: return mesh_is_of_kernel(stream) == 0
+        default: return false
+        }
+    }
+
+    /// Its reading and its writing end.
+    package static func pipe(owner: UInt32) throws(Complaint) -> (Int32, Int32) {
+        var ends: [Int32] = [-1, -1]
+        guard mesh_pipe(&ends) == 0 else {
+            throw Complaint("can't create a pipe: \(errorText(errno))", fix: "raise the limit of open files")
+        }
+        for end in ends {
+            _ = fcntl(end, F_SETFL, 0)
+            // The program may open it again, as /dev/stdout.
+            if geteuid() == 0 { fchown(end, owner, .max) }
+        }
+        return (ends[0], ends[1])
+    }
+}
+
+/// Bytes on their way from one descriptor to another, as fast as the other takes them.
+struct StreamRelay {
+    private let source: Int32
+    private let sink: Int32
+    /// Whether the end of the source is the sink's, too.
+    private let endsSink: Bool
+    private var waiting: ArraySlice<UInt8> = []
+    private var hasEnded = false
+
+    init(from source: Int32, to sink: Int32, endsSink: Bool) {
+        self.source = source
+        self.sink = sink
+        self.endsSink = endsSink
+    }
+
+    /// For poll(2): whether there is something to read, while nothing waits.
+    var reading: pollfd {
+        pollfd(fd: hasEnded || !waiting.isEmpty ? -1 : source, events: Int16(POLLIN), revents: 0)
+    }
+
+    /// Whether the sink takes what waits.
+    var writing: pollfd { pollfd(fd: waiting.isEmpty ? -1 : sink, events: Int16(POLLOUT), revents: 0) }
+
+    mutating func pass() {
+        if waiting.isEmpty, !read() { return }
+        flush()
+    }
+
+    /// All that is there, once nothing more is to come.
+    mutating func drain() {
+        while !hasEnded, read() { flush() }
+    }
+
+    /// False where nothing came.
+    private mutating func read() -> Bool {
+        var buffer = [UInt8](repeating: 0, count: 65_536)
+        let count = Glibc.read(source, &buffer, buffer.count)
+        if count < 0, errno == EAGAIN || errno == EINTR { return false }
+        guard count > 0 else {
+            end()
+            return false
+        }
+        waiting = buffer[..<count]
+        return true
+    }
+
+    private mutating func flush() {
+        while !waiting.isEmpty {
+            let count = waiting.withUnsafeBytes { write(sink, $0.baseAddress, $0.count) }
+            if count < 0, errno == EINTR { continue }
+            if count < 0, errno == EAGAIN { return }
+            guard count > 0 else {
+                // Nobody reads any more.
+                waiting = []
+                return end()
+            }
+            waiting = waiting.dropFirst(count)
+        }
+    }
+
+    private mutating func end() {
+        hasEnded = true
+        if endsSink { close(sink) }
+    }
+}

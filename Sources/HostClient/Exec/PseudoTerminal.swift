@@ -1,0 +1,74 @@
+// A terminal for one program, and the caller's own beside it.
+
+import Glibc
+import HostSupport
+
+package struct PseudoTerminal {
+    /// What is typed goes in here, and what the program shows comes out.
+    package let own: Int32
+    package let programs: Int32
+
+    package init(owner: UInt32) throws(Complaint) {
+        // As posix_openpt(3), unlockpt(3) and ptsname(3) do, which Swift's Glibc leaves out.
+        own = open("/dev/ptmx", O_RDWR | O_NOCTTY | O_CLOEXEC | O_NONBLOCK)
+        var unlocked: Int32 = 0
+        var number: Int32 = 0
+        guard own >= 0, ioctl(own, PseudoTerminal.setLock, &unlocked) == 0,
+            ioctl(own, PseudoTerminal.getNumber, &number) == 0
+        else { throw PseudoTerminal.complaint() }
+        programs = open("/dev/pts/\(number)", O_RDWR | O_NOCTTY | O_CLOEXEC)
+        guard programs >= 0 else { throw PseudoTerminal.complaint() }
+        if geteuid() == 0 { fchown(programs, owner, .max) }
+    }
+
+    package func resize(to size: winsize) {
+        var size = size
+        _ = ioctl(own, UInt(TIOCSWINSZ), &size)
+    }
+
+    private static let setLock: UInt = 0x4004_5431
+    private static let getNumber: UInt = 0x8004_5430
+
+    private static func complaint() -> Complaint {
+        Complaint("can't open a terminal: \(errorText(errno))", fix: "mount /dev/pts, or leave -t out")
+    }
+}
+
+/// The terminal that the command was started at: while a program has one of its own it only passes keys on.
+package struct CallersTerminal {
+    private let descriptor: Int32
+    /// Nil where the program runs on another host.
+    private let programs: PseudoTerminal?
+    private let mode: termios
+
+    /// Nil where the command has none.
+    package init?(of programs: PseudoTerminal?) {
+        var mode = termios()
+        guard
+            let descriptor = [STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO].first(where: { isatty($0) == 1 }),
+            tcgetattr(descriptor, &mode) == 0
+        else { return nil }
+        self.descriptor = descriptor
+        self.programs = programs
+        self.mode = mode
+        passSize()
+    }
+
+    package func begin() {
+        var raw = mode
+        cfmakeraw(&raw)
+        tcsetattr(descriptor, TCSANOW, &raw)
+    }
+
+    package func end() {
+        var mode = mode
+        tcsetattr(descriptor, TCSADRAIN, &mode)
+    }
+
+    package var size: winsize? {
+        var size = winsize()
+        return ioctl(descriptor, UInt(TIOCGWINSZ), &size) == 0 ? size : nil
+    }
+
+    func passSize() { if let size { programs?.resize(to: size) } }
+}

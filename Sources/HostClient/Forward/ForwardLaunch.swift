@@ -1,0 +1,147 @@
+// The workload of `mesh forward`: a launch without a program that has the caller's name, and whose published ports lead to
+// the callees.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Identity
+import SystemIO
+import Workloads
+
+package struct ForwardLaunch {
+    /// Of `mesh-launch`.
+    package let process: pid_t
+    /// To the launcher: sockets go there, and a byte comes when it is ready and for each client that wasn't served.
+    package let channel: Int32
+    /// What `mesh-launch` complains of.
+    package let complaints: Int32
+    private let lines: [(port: ForwardedPort, line: Publication)]
+
+    /// Starts it in a process group of its own: what the terminal sends is for `mesh forward`, which sees to its end.
+    package init(as name: WorkloadName, calling ports: [ForwardedPort], in paths: MeshPaths) throws(Complaint)
+    {
+        var words = ["--name", name.description, "--join", "--forward"]
+        for call in Set(ports.map { "\($0.callee):\($0.calleePort)" }).sorted() { words += ["--call", call] }
+        let lines: [(port: ForwardedPort, line: Publication)] = ports.enumerated().map { index, port in
+            // A listener that is no port of the host needs a number all the same.
+            let number = ServicePort(port.port ?? UInt16(index + 1), .tcp)
+            return (
+                port,
+                Publication(address: port.address, port: number, target: port.calleePort, callee: port.callee)
+            )
+        }
+        for (_, line) in lines { words += ["--publish", line.text] }
+        try self.init(words, lines: lines, in: paths)
+    }
+
+    /// Any launch that says on its standard input when it is ready, and ends with that channel.
+    init(_ options: [String], lines: [(port: ForwardedPort, line: Publication)] = [], in paths: MeshPaths)
+        throws(Complaint)
+    {
+        self.lines = lines
+        let words = ["\(ProgramSearch.ownFolder)/mesh-launch"] + options
+        var ends: [Int32] = [-1, -1]
+        var pipe: [Int32] = [-1, -1]
+        let type = Int32(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue)
+        guard socketpair(AF_UNIX, type, 0, &ends) == 0, mesh_pipe(&pipe) == 0 else {
+            throw Complaint(
+                "no channel can be made: \(errorText(errno))", fix: "raise the limit of descriptors")
+        }
+        // The launcher waits where this end is full.
+        _ = fcntl(pipe[1], F_SETFL, 0)
+        defer {
+            close(ends[1])
+            close(pipe[1])
+        }
+        (channel, complaints) = (ends[0], pipe[0])
+        _ = fcntl(channel, F_SETFL, O_NONBLOCK)
+        process = try ForwardLaunch.spawn(words, input: ends[1], output: pipe[1], paths)
+    }
+
+    private static func spawn(
+        _ words: [String], input: Int32, output: Int32, _ paths: MeshPaths
+    ) throws(Complaint) -> pid_t {
+        // The caller's directory may be one that workloads don't see.
+        var start = ProgramStart(
+            ["/usr/bin/env", "-C", "/"] + words,
+            descriptors: [
+                .copy(input, to: STDIN_FILENO), .copy(output, to: STDOUT_FILENO),
+                .copy(output, to: STDERR_FILENO),
+            ])
+        start.group = .own
+        setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
+        setenv("MESH_STATE_DIR", paths.state, 1)
+        guard let process = start.run() else {
+            throw Complaint(
+                "\(words[0]) can't be started: \(errorText(errno))", fix: "install mesh with make install")
+        }
+        return process
+    }
+
+    /// Waits until the sidecar is ready; fails with what the launcher says where it ends before.
+    package func awaitRelay() throws(Complaint) {
+        var buffer = [UInt8](repeating: 0, count: 64)
+        var said = ""
+        while true {
+            var polled = [
+                pollfd(fd: channel, events: Int16(POLLIN), revents: 0),
+                pollfd(fd: complaints, events: Int16(POLLIN), revents: 0),
+            ]
+            poll(&polled, 2, -1)
+            if polled[1].revents != 0 { said += news() }
+            guard polled[0].revents != 0 else { continue }
+            if recv(channel, &buffer, buffer.count, 0) > 0 { return }
+            // Its end is closed before the last words are read.
+            _ = ended(within: 5_000)
+            throw ForwardLaunch.complaint(said + news())
+        }
+    }
+
+    private static func complaint(_ said: String) -> Complaint {
+        let lines = said.split(separator: "\n")
+        let line = lines.last.map(String.init) ?? "mesh-launch ended without a message"
+        let parts = line.split(separator: ";", maxSplits: 1).map(String.init)
+        let what = parts[0].hasPrefix("mesh-launch: ") ? String(parts[0].dropFirst(13)) : parts[0]
+        return Complaint(what, fix: parts.count > 1 ? String(parts[1].dropFirst()) : "see mesh check")
+    }
+
+    /// What was complained of since the last call.
+    package func news() -> String {
+        var bytes: [UInt8] = []
+        var buffer = [UInt8](repeating: 0, count: 4_096)
+        while case let count = read(complaints, &buffer, buffer.count), count > 0 {
+            bytes += buffer[..<count]
+        }
+        return String(decoding: bytes, as: UTF8.self)
+    }
+
+    /// Hands over the listener for one of the ports that it was started with.
+    package func give(_ port: OpenedPort, calledBy _: String = "") throws(Complaint) {
+        let text = Array((lines.first { $0.port == port.forwarded }?.line.text ?? "").utf8)
+        defer { close(port.listener) }
+        guard mesh_send(channel, text, text.count, [port.listener], 1) == text.count else {
+            throw Complaint("mesh-launch is gone: \(errorText(errno))", fix: "try again")
+        }
+    }
+
+    /// Ends the launch, and waits until everything that came with it is gone.
+    package func end() {
+        close(channel)
+        for signal in [SIGTERM, SIGKILL] {
+            if ended(within: 5_000) { return }
+            kill(process, signal)
+        }
+        _ = ended(within: 1_000)
+    }
+
+    private func ended(within milliseconds: Int) -> Bool {
+        let deadline = monotonicMilliseconds() + milliseconds
+        var status: Int32 = 0
+        while true {
+            let child = waitpid(process, &status, WNOHANG)
+            if child == process || child < 0 && errno == ECHILD { return true }
+            guard monotonicMilliseconds() < deadline else { return false }
+            usleep(5_000)
+        }
+    }
+}

@@ -1,0 +1,129 @@
+// `15432:db:5432`: a port of this host, and where in the mesh it leads.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Identity
+import Workloads
+
+package struct ForwardedPort: Equatable {
+    package let callee: WorkloadName
+    package let calleePort: UInt16
+    /// Of this host.
+    package let address: IPAddress
+    /// Nil for the first free one from the callee's on.
+    fileprivate(set) var port: UInt16?
+
+    /// `[[ADDRESS:]PORT:]NAME:PORT`
+    ///
+    /// - Parameter namespace: of names that give none.
+    package init(parsing text: String, namespace: String) throws(Complaint) {
+        let wrong = Complaint(
+            "\"\(text)\" doesn't say which port to forward",
+            fix:
+                "write db:5432, 15432:db:5432 or 127.0.0.1:15432:db:5432: this host's port, the workload, its port",
+            exitCode: 64)
+        var parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
+        guard parts.count > 1, !parts.contains("") || text.hasPrefix("[") else { throw wrong }
+        let target = parts.suffix(2).joined(separator: ":")
+        guard case .workload(let callee, let port)? = try? Destination(parsing: target, namespace: namespace)
+        else { throw wrong }
+        guard port.protocol == .tcp else {
+            throw Complaint("\(target) is UDP", fix: "forward TCP ports alone", exitCode: 64)
+        }
+        self.callee = callee
+        calleePort = port.port
+        parts.removeLast(2)
+        guard let last = parts.last else {
+            (address, self.port) = (ForwardedPort.loopback, nil)
+            return
+        }
+        // What is left is what `publish` takes, too.
+        let hasPort = last.utf8.allSatisfy { (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }
+        let place = (hasPort ? parts : parts + ["\(port.port)"]).joined(separator: ":")
+        guard let local = try? Publication(parsing: place), local.port == ServicePort(local.target, .tcp),
+            local.callee == nil
+        else {
+            throw wrong
+        }
+        address = local.address ?? ForwardedPort.loopback
+        self.port = hasPort ? local.port.port : nil
+    }
+
+    private static let loopback = IPAddress(v4: 0x7F00_0001)
+
+    /// `db:5432`, as its own namespace writes it.
+    package func target(from namespace: String) -> String {
+        "\(callee.namespace == namespace ? callee.name : callee.description):\(calleePort)"
+    }
+}
+
+/// A forwarded port that is open.
+package struct OpenedPort {
+    package let forwarded: ForwardedPort
+    package let port: UInt16
+    package let listener: Int32
+
+    /// `127.0.0.1:5432`
+    package var place: String {
+        forwarded.address.isIPv4 ? "\(forwarded.address):\(port)" : "[\(forwarded.address)]:\(port)"
+    }
+
+    package init(_ forwarded: ForwardedPort) throws(Complaint) {
+        guard let wanted = forwarded.port else {
+            (port, listener) = try OpenedPort.firstFree(forwarded)
+            var settled = forwarded
+            settled.port = port
+            self.forwarded = settled
+            return
+        }
+        self.forwarded = forwarded
+        port = wanted
+        listener = OpenedPort.listen(forwarded.address, wanted)
+        guard listener < 0 else { return }
+        throw OpenedPort.complaint(errno, forwarded, wanted)
+    }
+
+    private static func listen(_ address: IPAddress, _ port: UInt16) -> Int32 {
+        mesh_publish(address.bytes, address.bytes.count, port, 1)
+    }
+
+    /// Who may not open low ports gets 8080 for 80.
+    private static func firstFree(_ forwarded: ForwardedPort) throws(Complaint) -> (UInt16, Int32) {
+        var port = forwarded.calleePort
+        while true {
+            let listener = listen(forwarded.address, port)
+            if listener >= 0 { return (port, listener) }
+            switch errno {
+            case EACCES where port < lowPorts: port += 8_000
+            case EADDRINUSE where port < .max: port += 1
+            case let code: throw complaint(code, forwarded, port)
+            }
+        }
+    }
+
+    private static let lowPorts: UInt16 = 1_024
+
+    private static func complaint(_ code: Int32, _ forwarded: ForwardedPort, _ port: UInt16) -> Complaint {
+        let target = "\(forwarded.callee.name):\(forwarded.calleePort)"
+        let fix =
+            switch code {
+            case EADDRINUSE:
+                "another program has it (`ss -lnp sport = :\(port)` says which); write \(target) alone for a free one"
+            case EACCES: "only root may open ports below 1024; write \(UInt32(port) + 8_000):\(target)"
+            case EADDRNOTAVAIL: "this host has no such address; `ip addr` lists those it has"
+            default: "choose another port or address"
+            }
+        return Complaint(
+            "port \(port) of \(forwarded.address) can't be opened: \(errorText(code))", fix: fix)
+    }
+}
+
+extension OpenedPort {
+    /// One that no port of the host leads to.
+    package init(_ forwarded: ForwardedPort, listener: Int32) {
+        self.forwarded = forwarded
+        port = 0
+        self.listener = listener
+    }
+}

@@ -1,0 +1,46 @@
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+/// A question to this host's issuer about other hosts.
+package enum IssuerLink {
+    /// Also waits for an issuer that is just making the first trust domain: a node that has just started opens its
+    /// own socket before.
+    package static func ask(_ order: HostOrder, _ paths: MeshPaths) throws(Complaint) {
+        let deadline = monotonicMilliseconds() + 5_000
+        while monotonicMilliseconds() < deadline {
+            if let connection = try FrameConnection(
+                paths.issuerSocket, of: "issuer", frameBytesMaximum: Limits.nodeFrameBytesMaximum)
+            {
+                return try ask(order, connection, paths)
+            }
+            usleep(2_000)
+        }
+        throw Complaint("no issuer listens at \(paths.issuerSocket)", fix: "see mesh check")
+    }
+
+    private static func ask(
+        _ order: HostOrder, _ connection: borrowing FrameConnection, _ paths: MeshPaths
+    ) throws(Complaint) {
+        connection.send(order.encoded())
+        guard case .frame(let body) = connection.receive(within: 20),
+            let reply = try? HostReply(canonical: body)
+        else {
+            throw Complaint(
+                "the issuer at \(paths.issuerSocket) doesn't answer, or is of an older version",
+                fix: "end the node (mesh node stop), and try again")
+        }
+        if case .refused(let reason) = reply { throw Complaint(refusal: reason) }
+    }
+}
+
+extension Complaint {
+    /// From words that have what is wrong and what to do, with a semicolon between.
+    package init(refusal: String) {
+        let parts = refusal.split(separator: ";", maxSplits: 1).map { String($0.drop { $0 == " " }) }
+        self.init(parts.first ?? "refused", fix: parts.count > 1 ? parts[1] : "see the node's log")
+    }
+}

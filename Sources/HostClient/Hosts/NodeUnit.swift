@@ -1,0 +1,59 @@
+// mesh-node's systemd unit: by it a node that other hosts need is there after a reboot.
+
+import Glibc
+import HostSupport
+import Workloads
+
+package struct NodeUnit {
+    private let unit = ServiceUnit("mesh-node.service")
+    /// The node for all users has a unit of its own, which starts it again by itself, and which this unit would end.
+    private let isShared: Bool
+
+    package init(_ paths: MeshPaths) { isShared = paths.domain != paths.state }
+
+    /// Starts the unit, where it is installed and the node is its.
+    func start() -> Bool { isShared || isUsable && unit.control(["--quiet", "start", unit.name]) }
+
+    /// Has it started after each reboot, as far as this user may.
+    ///
+    /// - Returns: what is left to be typed, and by whom; nil where nothing is.
+    package func enable() -> String? {
+        // A node of other folders is somebody's trial.
+        guard !hasOwnFolders, !isShared else { return nil }
+        guard access("/run/systemd/system", F_OK) == 0 else {
+            return "after a reboot, have this host's start run: mesh-node"
+        }
+        guard unit.isInstalled else {
+            return
+                "it isn't there after a reboot, since the unit \(unit.name) isn't installed; install mesh"
+                + " by make install"
+        }
+        let target = unit.isRoot ? "multi-user.target" : "default.target"
+        let words = ["add-wants", target, unit.name]
+        if !isWanted(by: target), !unit.control(["--quiet"] + words) {
+            let own = unit.isRoot ? "" : " --user"
+            return "for this host's node to be there after a reboot: systemctl\(own) "
+                + words.joined(separator: " ")
+        }
+        guard !unit.isRoot, !unit.lingers else { return nil }
+        return "for this host's node to be there after a reboot, as root: loginctl enable-linger \(unit.user)"
+    }
+
+    private var isUsable: Bool {
+        let session = getenv("XDG_RUNTIME_DIR").map { String(cString: $0) } ?? ""
+        return !hasOwnFolders && unit.isInstalled
+            && access(unit.isRoot ? "/run/systemd/private" : session + "/systemd/private", F_OK) == 0
+    }
+
+    private var hasOwnFolders: Bool {
+        [
+            "MESH_RUNTIME_DIR", "MESH_STATE_DIR", "MESH_CONFIG_DIR", "MESH_CACHE_DIR", "XDG_STATE_HOME",
+            "XDG_CONFIG_HOME", "XDG_CACHE_HOME",
+        ].contains { (name: String) in getenv(name) != nil }
+    }
+
+    private func isWanted(by target: String) -> Bool {
+        let folder = unit.isRoot ? "/etc/systemd/system" : "\(unit.home)/.config/systemd/user"
+        return access("\(folder)/\(target).wants/\(unit.name)", F_OK) == 0
+    }
+}

@@ -1,0 +1,86 @@
+// Which hosts may operate the domain: what to say on one that may not, and where only one may.
+
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+package enum OperatingHosts {
+    /// What helps on a host that lacks an operator's or a policy key.
+    ///
+    /// - Parameter verb: by which a key is made here, and signed where the root is.
+    package static func advice(_ paths: MeshPaths, or verb: String) -> String {
+        let domain = try? DomainManagers(paths)
+        if let domain, domain.isRemoved { return domain.advice }
+        let able = (domain?.hosts ?? []).filter {
+            !$0.isOwn && ($0.mayOperate || domain?.manages($0) == true)
+        }
+        let here = able.filter(\.isHere)
+        if here.isEmpty, let wayOut = domain?.wayOut { return wayOut }
+        let key = "make a key here, which the holder of the domain's root signs: \(verb)"
+        guard let names = names(here.isEmpty ? able : here) else { return key }
+        return "do it on \(names)\(here.isEmpty ? ", which doesn't answer now" : ""), or \(key)"
+    }
+
+    private static func names(_ hosts: [KnownHost]) -> String? {
+        hosts.isEmpty ? nil : hosts.map(\.name).joined(separator: " or ")
+    }
+
+    /// Nothing for a domain of one host.
+    package static func findings(_ paths: MeshPaths) -> [Finding] {
+        guard !OriginalHost.isReplaced(paths) else {
+            return [.bad("host", HostRestoration.refusal.what, fix: HostRestoration.refusal.fix)]
+        }
+        guard let domain = try? DomainManagers(paths) else { return [] }
+        guard !domain.isRemoved else {
+            return [.bad("host", "this host was removed", fix: DomainManagers.comeback)]
+        }
+        if let wayOut = domain.wayOut {
+            return [
+                .note("managers", "no manager answers: nobody can invite, or renew certificates", fix: wayOut)
+            ]
+        }
+        guard domain.hosts.count > 1 else { return [] }
+        return absence(paths) + managers(of: domain)
+    }
+
+    /// An earlier release left the inviting host out until it applied something.
+    private static func absence(_ paths: MeshPaths) -> [Finding] {
+        guard DomainHosts.couldTakePart(paths), FileStatus(paths.keptFolder(.domainStore)) == nil,
+            let host = ImageHost.ownName(paths)
+        else { return [] }
+        return [
+            .note(
+                "host", "this host has none of the domain's orders, and takes neither work nor copies",
+                fix: "let it take part: mesh hosts uncordon \(host)")
+        ]
+    }
+
+    private static func managers(of domain: DomainManagers) -> [Finding] {
+        guard domain.files.bundle.isLocal else { return [operators(among: domain.hosts)] }
+        let names = domain.hosts.filter(domain.manages).map(\.name)
+        guard names.count < 2 else { return [.ok("managers", names.joined(separator: ", "))] }
+        let first = names.first ?? "the first host"
+        let next = domain.hosts.first(where: domain.mayTakeOver)?.name ?? "NAME"
+        return [
+            .note(
+                "managers",
+                "only \(first) is a manager: once it is lost, nobody can invite, or renew certificates",
+                fix: "make another one, on \(first): mesh hosts promote \(next)")
+        ]
+    }
+
+    /// Where the root is kept offline.
+    private static func operators(among hosts: [KnownHost]) -> Finding {
+        let able = hosts.filter(\.mayOperate)
+        guard able.count < 2 else {
+            return .ok("operators", "\(able.map(\.name).joined(separator: ", ")) may operate the domain")
+        }
+        let subject = able.first.map { "only \($0.name) may" } ?? "no host that is known here may"
+        return .note(
+            "operators",
+            "\(subject) operate the domain: once it is lost, nobody can deploy, lock anything or remove a host",
+            fix: "give another one the keys, there: mesh trust operator-key, and mesh trust policy-key")
+    }
+}

@@ -1,0 +1,70 @@
+// Whether the host of a backup still runs: its node is called at its last addresses, and shows its certificate in the
+// second message of the handshake. The third is never sent, so that no node takes the caller for that host.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+package enum OriginalHost {
+    /// Where it answers; nil where it doesn't.
+    package static func place(of label: BackupLabel) throws(Complaint) -> Endpoint? {
+        let identity = label.identity
+        let credential = Credential(
+            certificate: identity.issuer, chain: [identity.issuer], bundle: identity.bundle,
+            staticKey: X25519KeyPair(secret: try KeyFiles.random()),
+            signingKey: SigningKeyPair(seed: try KeyFiles.random()),
+            policyHead: .initial(of: identity.bundle.id), discoveryKey: identity.discoveryKey)
+        for endpoint in label.endpoints {
+            let ephemeral = X25519KeyPair(secret: try KeyFiles.random())
+            if answers(at: endpoint, credential, ephemeral) { return endpoint }
+        }
+        return nil
+    }
+
+    package static func restoration(in file: String, of issuer: SigningPublicKey) -> HostRestoration? {
+        guard FileStatus(file) != nil,
+            let bytes = try? FileContent.read(file, atMost: HostRestoration.bytesMaximum)
+        else { return nil }
+        return HostRestoration(canonical: bytes, of: issuer)
+    }
+
+    /// Whether this machine is an original that has stood down.
+    static func isReplaced(_ paths: MeshPaths) -> Bool {
+        guard let issuer = (try? TrustFiles(paths))?.issuer else { return false }
+        return restoration(in: paths.replacedFile, of: issuer.signingKey) != nil
+    }
+
+    private static func answers(at endpoint: Endpoint, _ credential: Credential, _ ephemeral: X25519KeyPair)
+        -> Bool
+    {
+        let socket = socket(
+            endpoint.address.isIPv4 ? AF_INET : AF_INET6, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue),
+            0)
+        guard socket >= 0 else { return false }
+        defer { close(socket) }
+        for (option, seconds) in [(SO_SNDTIMEO, 3), (SO_RCVTIMEO, 10)] {
+            var patience = timeval(tv_sec: seconds, tv_usec: 0)
+            setsockopt(socket, SOL_SOCKET, option, &patience, socklen_t(MemoryLayout<timeval>.size))
+        }
+        let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())
+        guard SocketName(endpoint).with({ connect(socket, $0, $1) }) == 0,
+            var session = try? NodeSession(dialling: credential, makeEphemeral: { ephemeral }, at: now)
+        else { return false }
+        let flight = session.takeOutput()
+        _ = send(socket, flight, flight.count, Int32(MSG_NOSIGNAL))
+        let length = Sockets.read(socket, 2)
+        guard length.count == 2 else { return false }
+        let message = Sockets.read(socket, Int(length[0]) << 8 | Int(length[1]))
+        do throws(SessionError) { _ = try session.receive(length + message, at: now) } catch {
+            // A node of the domain, certified by a root that is newer than the backup: it may be the original.
+            if case .untrusted = error { return true }
+            return false
+        }
+        return session.peerIssuer?.signingKey == credential.certificate.signingKey
+    }
+}

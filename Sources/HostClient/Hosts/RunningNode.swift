@@ -1,0 +1,153 @@
+// The host's node for commands that need one: found, or started, with the config file as it is now.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+package struct RunningNode {
+    private let paths: MeshPaths
+
+    package init(_ place: MeshDirectories) throws(Complaint) {
+        paths = place.paths
+        if let client = try NodeQuestion(paths) {
+            try RunningNode.reload(client)
+            return
+        }
+        if !NodeUnit(paths).start() { try RunningNode.start(place) }
+        let deadline = monotonicMilliseconds() + 10_000
+        while try NodeQuestion(paths) == nil {
+            guard monotonicMilliseconds() < deadline else {
+                throw Complaint(
+                    "mesh-node doesn't answer at \(paths.topicsSocket)", fix: "see \(paths.nodeLog)")
+            }
+            usleep(2_000)
+        }
+    }
+
+    private static func reload(_ client: borrowing NodeQuestion) throws(Complaint) {
+        client.send(.reload)
+        while true {
+            switch client.receive(within: 20) {
+            case .message(.status): return
+            case .message(.refused(let reason)):
+                throw Complaint("the node refuses its config file: \(reason)", fix: "correct the errors")
+            case .message: continue
+            case .end, .silence, .malformed:
+                throw Complaint("the node doesn't answer", fix: "see mesh node status")
+            }
+        }
+    }
+
+    /// In a session of its own, and with nothing of this process that a later launch would miss.
+    private static func start(_ place: MeshDirectories) throws(Complaint) {
+        // Folders that were named by options are the node's, too.
+        if let folder = place.runtimeFolder { setenv("MESH_RUNTIME_DIR", folder, 1) }
+        if let folder = place.stateFolder { setenv("MESH_STATE_DIR", folder, 1) }
+        guard let program = ProgramSearch.own("mesh-node") else {
+            throw Complaint(
+                "mesh-node is neither beside mesh nor on the PATH",
+                fix: "install all of mesh's programs together"
+            )
+        }
+        var standing = mesh_standing(
+            open_files: UInt64(Limits.nodeOpenFiles), address_space: .max, data: .max, file_size: .max,
+            processor_seconds: .max, processes: .max, nice: 0)
+        mesh_take_standing(&standing)
+        var start = ProgramStart([program], descriptors: [.null(STDIN_FILENO), .null(STDOUT_FILENO)])
+        (start.group, start.variables) = (.ownSession, environment())
+        guard start.run() != nil else {
+            throw Complaint("\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
+        }
+    }
+
+    /// As mesh-launch gives it to a node: by which folders and programs are found, and mesh's own.
+    private static func environment() -> [String] {
+        let kept = [
+            "HOME", "PATH", "LANG", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME",
+        ]
+        let more = getenv("MESH_ENVIRONMENT").map {
+            String(cString: $0).split(separator: ",").map(String.init)
+        }
+        var variables: [String] = ["SWIFT_BACKTRACE=enable=no"]
+        var next = mesh_environment()
+        while let entry = next?.pointee {
+            let variable = String(cString: entry)
+            let name = String(variable.prefix { $0 != "=" })
+            if name.hasPrefix("MESH_") || kept.contains(name) || more?.contains(name) == true {
+                variables.append(variable)
+            }
+            next = next?.successor()
+        }
+        return variables
+    }
+
+    // MARK: Questions
+
+    private enum Reply {
+        case status(NodeStatus)
+        case refused(String)
+    }
+
+    private func ask(_ message: ClientMessage) throws(Complaint) -> Reply {
+        if let client = try NodeQuestion(paths) {
+            client.send(message)
+            while true {
+                switch client.receive(within: 10) {
+                case .message(.status(let status)): return .status(status)
+                case .message(.refused(let reason)): return .refused(reason)
+                case .message: continue
+                case .end, .silence, .malformed: break
+                }
+                break
+            }
+        }
+        throw Complaint("the node has ended, or doesn't answer", fix: "see \(paths.nodeLog)")
+    }
+
+    package func status() throws(Complaint) -> NodeStatus {
+        switch try ask(.status) {
+        case .status(let status): return status
+        case .refused(let reason): throw Complaint(refusal: reason)
+        }
+    }
+
+    /// Has the node let in who knows the secret. It listens once it has a certificate.
+    package func expect(_ secret: InvitationSecret, for span: MonotonicTime.Span) throws(Complaint) {
+        let deadline = monotonicMilliseconds() + 10_000
+        while true {
+            guard case .refused(let reason) = try ask(.invite(secret, for: span)) else { return }
+            let problem = try status().configurationProblem
+            guard problem.isEmpty, monotonicMilliseconds() < deadline else {
+                throw problem.isEmpty
+                    ? Complaint(refusal: reason)
+                    : Complaint("no host could come: \(problem)", fix: "see \(paths.nodeConfigurationFile)")
+            }
+            usleep(10_000)
+        }
+    }
+
+    /// Whether other hosts can connect to this one, as the inviting host has tried; nil where it hasn't said so.
+    package func isReachable(within seconds: Int) throws(Complaint) -> Bool? {
+        let deadline = monotonicMilliseconds() + seconds * 1000
+        while monotonicMilliseconds() < deadline {
+            if let isReachable = try status().isReachable { return isReachable }
+            usleep(5_000)
+        }
+        return nil
+    }
+
+    /// Waits until another host's node is connected.
+    package func isLinked(within seconds: Int) throws(Complaint) -> Bool {
+        let deadline = monotonicMilliseconds() + seconds * 1000
+        while try status().neighbours == 0 {
+            guard monotonicMilliseconds() < deadline else { return false }
+            usleep(5_000)
+        }
+        return true
+    }
+}

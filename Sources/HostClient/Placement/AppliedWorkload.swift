@@ -1,0 +1,103 @@
+import Applications
+import ConfigFiles
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+/// One workload as a file wants it.
+package struct AppliedWorkload {
+    /// Without the config, until `spec` puts that in.
+    package var spec: WorkloadSpec
+    package var configuration: WorkloadConfiguration
+    /// What can't be had as it stands there, a line each.
+    package var notes: [ConfigurationProblem] = []
+    /// What a service of a compose file has to have before it can start.
+    package var compose: ComposeWorkload?
+    /// Its health isn't to be asked for, not even by what its image says.
+    package var isUnchecked = false
+    /// A secret or config that mesh has written for it has another content than the file gives it now.
+    package var hasStaleFiles = false
+    /// The names of the volumes that mesh writes for its files; nil for a workload that was read from an order.
+    package var generatedVolumes: Set<String>?
+
+    package init(
+        spec: WorkloadSpec, configuration: WorkloadConfiguration, notes: [ConfigurationProblem] = [],
+        compose: ComposeWorkload? = nil, isUnchecked: Bool = false, hasStaleFiles: Bool = false,
+        generatedVolumes: Set<String>? = nil
+    ) {
+        self.spec = spec
+        self.configuration = configuration
+        self.notes = notes
+        self.compose = compose
+        self.isUnchecked = isUnchecked
+        self.hasStaleFiles = hasStaleFiles
+        self.generatedVolumes = generatedVolumes
+    }
+
+    /// Its named volumes that hold data, as `NAMESPACE/NAME`.
+    package var dataVolumes: [String] {
+        configuration.namedVolumes { volume in
+            if case .named(let name) = volume.source {
+                generatedVolumes?.contains(name) != true
+            } else {
+                false
+            }
+        }
+    }
+}
+
+extension AppliedWorkload {
+    /// - Parameters:
+    ///   - source: the file that it was read from.
+    ///   - folder: in which the program begins.
+    package init(_ configuration: WorkloadConfiguration, source: String, folder: String) {
+        var spec = WorkloadSpec(
+            workload: configuration.workload, configuration: [], source: source, folder: folder)
+        (spec.health, spec.readiness) = (configuration.health, configuration.readiness)
+        (spec.restart, spec.needs) = (configuration.restart, configuration.needs)
+        (spec.place, spec.schedule) = (configuration.place, configuration.schedule)
+        spec.checks = configuration.programs.compactMap { ProgramChecks($0) }
+        spec.keepsLog = configuration.log == nil
+        self.init(spec: spec, configuration: configuration, generatedVolumes: [])
+    }
+
+    /// As an order carries it: with the typed config, and with its text for people and for hosts of earlier releases.
+    ///
+    /// - Parameter former: the spec whose running programs take this one over; nil where it needs a start of its own.
+    package func spec(continuing former: WorkloadSpec?) -> WorkloadSpec {
+        var (spec, configuration) = (spec, configuration)
+        // It is the order's.
+        configuration.place = PlaceSettings()
+        spec.compiled = configuration.encoded()
+        spec.configuration = Array(YAMLText.file(configuration).utf8) + (former?.saltLine ?? [])
+        spec.statedLaunchVersion = former?.launchVersion ?? launchVersion
+        return spec
+    }
+
+    /// A hash of all that only a new start changes, in its canonical form.
+    private var launchVersion: UInt64 {
+        var fixed = configuration
+        let plain = WorkloadConfiguration(workload: configuration.workload)
+        for key in ConfigurationKey.all where !key.needsStart && key.name != "names" {
+            key.copy(plain, &fixed)
+        }
+        var launch = WorkloadSpec(
+            workload: spec.workload, configuration: fixed.encoded(), source: "", folder: spec.folder)
+        (launch.environment, launch.preparation, launch.files) = (
+            spec.environment, spec.preparation, spec.files
+        )
+        return launch.version(turn: spec.schedule.isSet ? 1 : 0)
+    }
+}
+
+extension WorkloadSpec {
+    /// For the domain. Every host may read mesh's own specs.
+    package func salted() throws -> WorkloadSpec {
+        guard saltLine.isEmpty, !IdentityPattern.meshOwn.matches(workload) else { return self }
+        var spec = self
+        spec.addSalt(try KeyFiles.random().withUnsafeBytes { Array($0.prefix(16)) })
+        return spec
+    }
+}

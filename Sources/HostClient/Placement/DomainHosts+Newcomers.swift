@@ -1,0 +1,57 @@
+// Hosts that have just joined. Their nodes are connected when `mesh join` returns, and their first statuses follow later.
+
+import Glibc
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension DomainHosts {
+    /// Waits for the first status of each new host that may run workloads, so that a command decides with all hosts and their orders.
+    package func waitForNewHosts() throws(Complaint) {
+        guard scope == .domain else { return }
+        let begin = monotonicMilliseconds()
+        var isTold = false
+        while case let names = try silentNewHosts(), !names.isEmpty {
+            let duration = monotonicMilliseconds() - begin
+            guard duration < DomainHosts.beginningMilliseconds else { return }
+            if duration > DomainHosts.silentMilliseconds, !isTold {
+                isTold = true
+                StandardError.write(
+                    "mesh: waiting for the first status of \(names.joined(separator: ", "))\n")
+            }
+            usleep(50_000)
+        }
+    }
+
+    /// Whether a host that has just joined has no final answer yet. It sends its first status late, and then lacks the order's key
+    /// for a moment.
+    func awaitsNewHost(_ answers: [HostAnswer]) -> Bool {
+        let heard = answers.filter { $0.refusal?.kind != .obstacle }.map(\.host)
+        return newHosts().contains { !heard.contains($0) }
+    }
+
+    private func silentNewHosts() throws(Complaint) -> [String] {
+        let heard = try all().map(\.hostStatus.host)
+        let silent = newHosts().filter { !heard.contains($0) }
+        guard !silent.isEmpty else { return [] }
+        let givenUp = try placed().formerHosts.compactMap { try? HostStatus(canonical: $0).host }
+        let known = KnownHosts.saved(runner.paths)
+        return silent.filter { host in
+            // The names come with a host's first announcement. The domain's first host has `*/*` alone.
+            let names = known[host]?.names ?? []
+            return !givenUp.contains(host)
+                && (names.allSatisfy { $0 == .everything } || DomainHosts.couldTakePart(running: names))
+        }
+    }
+
+    /// To a host that has just joined, all others are new.
+    private func newHosts() -> [String] {
+        let now = Int64(WallClock.now()) * 1_000
+        return otherHosts().filter { host in
+            host.isHere && abs(now - host.firstSeen.milliseconds) < DomainHosts.beginningMilliseconds
+        }.map(\.name)
+    }
+}

@@ -1,0 +1,140 @@
+// Waiting until the hosts have followed an order, or until it is clear that they won't.
+
+import Glibc
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+extension DomainHosts {
+    package enum Outcome {
+        case runs([PlacedInstance])
+        case failed(String, fix: String)
+    }
+
+    /// A wait that takes longer is told, with its reason.
+    static let silentMilliseconds = 2_000
+    /// The time that other hosts have to answer an order, before their answers count.
+    private static let answerMilliseconds = 1_500
+
+    /// - Parameters:
+    ///   - version: that of the order which was sent; nil for the one that holds now.
+    ///   - isChange: one instance has to show that the new version works.
+    package func waitUntilPlaced(
+        _ name: WorkloadName, version: UInt64? = nil, isChange: Bool = false
+    ) throws(Complaint) -> Outcome {
+        let begin = monotonicMilliseconds()
+        var (version, isTold) = (version, false)
+        while true {
+            let asked = monotonicMilliseconds()
+            let view = try view()
+            version = version ?? view.specs[name]?.version
+            guard view.specs[name]?.version == version else { return try replaced(name, version) }
+            let progress = view.progress(of: name, in: scope, isChange: isChange)
+            if progress.state == .done { return .runs(progress.running) }
+            let holdup = try progress.holdup.map { (holdup) throws(Complaint) in try resolved(holdup) }
+            let span = monotonicMilliseconds() - begin
+            if scope == .host || span > DomainHosts.answerMilliseconds,
+                let failure = try failure(of: name, progress, holdup, view)
+            {
+                return failure
+            }
+            if isChange, span > Limits.trialSpan.milliseconds, !view.hasProved(name) {
+                return .failed(
+                    "isn't ready by its new version after 10 min",
+                    fix: "see mesh ps, or mesh rollback \(name)")
+            }
+            if span > DomainHosts.silentMilliseconds, !isTold, holdup != nil || scope == .domain {
+                isTold = true
+                let says = try holdup.map { (holdup) throws(Complaint) in "waits " + (try wording(of: holdup))
+                }
+                StandardError.write("mesh: \(name) \(Table.visible(says ?? "is being started"))\n")
+            }
+            // The runner has other things to do in a large domain.
+            usleep(UInt32(clamping: min(200, max(10, monotonicMilliseconds() - asked)) * 1_000))
+        }
+    }
+
+    /// Why the order of this version no longer holds.
+    private func replaced(_ name: WorkloadName, _ version: UInt64?) throws(Complaint) -> Outcome {
+        var found: (host: String, setback: Setback)?
+        // Another host's status may come a moment after its order.
+        for _ in 0..<(scope == .host ? 1 : 100) where found == nil {
+            usleep(10_000)
+            found = try view().setbacks.first { _, setback in
+                setback.workload == name && setback.version == version && setback.hasReplaced
+            }
+        }
+        guard let (host, setback) = found else {
+            return .failed(
+                "was changed or removed meanwhile by another command", fix: "see mesh ps, and apply it again")
+        }
+        let what = setback.wording(on: scope == .host ? nil : host)
+        if case .overridden = setback.cause {
+            return .failed(what, fix: "see mesh ps --wide, and apply it again")
+        }
+        if case .failed(let why, let fix) = try waitUntilPlaced(name) {
+            return .failed("\(what), and \(why)", fix: fix)
+        }
+        let data =
+            try order(of: name)?.spec?.volumes.isEmpty == false
+            ? ", with its volumes as the new one left them" : ""
+        return .failed(what + data, fix: "see mesh logs \(name)")
+    }
+
+    /// Until no living host has an instance of these.
+    package func waitUntilEnded(_ names: [WorkloadName]) throws(Complaint) {
+        while try all().contains(where: { host in
+            host.isAlive && host.hostStatus.claims.keys.contains { names.contains($0.workload) }
+        }) {
+            usleep(10_000)
+        }
+    }
+
+    private func failure(
+        of name: WorkloadName, _ progress: Progress, _ holdup: Holdup?, _ view: HostPlacer
+    ) throws(Complaint) -> Outcome? {
+        let fix = scope == .host ? "see mesh ps, and its output" : "see mesh why \(name)"
+        let answers = view.answers(to: name)
+        var reasons = answers.map { "\($0.host) \($0.wording)" }.joined(separator: "; ")
+        switch progress.state {
+        case .failed(let instance):
+            let state = try wording(ofFailed: instance)
+            let rest =
+                progress.former.isEmpty
+                ? "" : "; \(progress.former.count) of \(progress.wanted) run as before"
+            guard scope == .domain else { return .failed(state + rest, fix: fix) }
+            reasons = "\(instance.slot) on \(instance.host) \(state)"
+        case .refused:
+            guard scope == .domain else { break }
+            if awaitsNewHost(answers) { return nil }
+            reasons += unheard(answers).map { "; \($0) has sent no status" }.joined()
+        case .done, .underWay:
+            if scope == .domain,
+                let waiting = try WaitingWork.withoutLease(self).first(where: { $0.workload == name })
+            {
+                return .failed("waits: \(waiting.reason)", fix: waiting.advice.joined(separator: "; "))
+            }
+            guard let holdup, holdup.isStuck else { return nil }
+            return .failed("waits \(try wording(of: holdup))", fix: fix)
+        }
+        let rest =
+            progress.former.isEmpty ? "" : " by the new version, and \(progress.former.count) as before"
+        return .failed(
+            "\(progress.running.count) of \(progress.wanted) instances run\(rest): \(reasons)", fix: fix)
+    }
+
+    /// One of this host's own workloads may need one of the domain's.
+    package func resolved(_ holdup: Holdup) throws(Complaint) -> Holdup {
+        guard scope == .host, case .need(let need, .unknown) = holdup, let domain = try? DomainHosts(runner)
+        else {
+            return holdup
+        }
+        return .need(need, try domain.view().state(of: need, in: .domain))
+    }
+}
+
+extension [PlacedInstance] {
+    package var hosts: [String] { Set(map(\.host)).sorted() }
+}

@@ -1,0 +1,179 @@
+// The hosts of a domain, as this one's runner knows them, and orders for them. A host alone is a domain of one.
+
+import Glibc
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+package struct DomainHosts {
+    package struct Host {
+        package let hostStatus: HostStatus
+        package let isAlive: Bool
+    }
+
+    package let runner: RunnerClient
+    package let scope: OrderScope
+    /// Nil where this host has none; its own orders need none.
+    package let key: OperatorKey?
+    /// Whether this command has had the host take part.
+    private var hasJustBegun = false
+
+    /// This host alone, with the orders that are for no other.
+    package init(own runner: RunnerClient) { (self.runner, scope, key) = (runner, .host, nil) }
+
+    /// Nil where this host takes no part in a domain.
+    ///
+    /// - Parameters:
+    ///   - begins: whether a host that could take part does so from now on.
+    ///   - hasGuests: whether others were just invited.
+    package init?(_ runner: RunnerClient, begins: Bool = false, hasGuests: Bool = false) throws {
+        let paths = runner.paths
+        let isPart = try runner.takesPart()
+        guard isPart || begins && (hasGuests || DomainHosts.couldTakePart(paths)) else { return nil }
+        if !isPart { _ = try runner.ask(.takePart) }
+        if begins { ImageHost.begin(runner) }
+        (self.runner, scope, hasJustBegun) = (runner, .domain, !isPart)
+        key = try OperatorKey.own(paths)
+    }
+
+    /// Whether there are other hosts that were let in here, or that let this one in.
+    package static func couldTakePart(_ paths: MeshPaths) -> Bool {
+        if let register = FileStatus(paths.hostsFile), register.size > 3 { return true }
+        guard let files = try? TrustFiles(paths), !files.hasRootKey else { return false }
+        return couldTakePart(running: files.issuer?.contents.names ?? [])
+    }
+
+    /// A host that may run only mesh's own workloads takes no part.
+    static func couldTakePart(running names: [IdentityPattern]) -> Bool {
+        names.contains(.meshOwn) && names.count > 1
+    }
+
+    package func ask(_ request: RunnerRequest) throws(Complaint) -> RunnerAnswer {
+        try runner.ask(scope == .host ? .own(request) : request)
+    }
+
+    package func all() throws(Complaint) -> [Host] {
+        guard case .hosts(let hosts) = try ask(.hosts) else { return [] }
+        return hosts.compactMap { host in
+            (try? HostStatus(canonical: host.hostStatus)).map { Host(hostStatus: $0, isAlive: host.isAlive) }
+        }
+    }
+
+    /// A placer that knows what this host's does, for questions.
+    package func view() throws(Complaint) -> HostPlacer {
+        HostPlacer(viewing: try placed(), try all().map { ($0.hostStatus, $0.isAlive) })
+    }
+
+    // MARK: Orders
+
+    /// The order that holds about a workload; nil where none does.
+    package func order(of name: WorkloadName, former: Bool = false) throws(Complaint) -> PlacementOrder? {
+        guard case .order(let bytes?) = try ask(former ? .formerOrder(name) : .order(name)) else {
+            return nil
+        }
+        guard scope == .domain else { return try? PlacementOrder(unsigned: bytes) }
+        guard let bundle = try TrustFiles(runner.paths)?.bundle else { return nil }
+        return try? PlacementOrder(canonical: bytes, verifiedBy: bundle)
+    }
+
+    /// Workloads that some hosts run by an order of a removed host.
+    package func orphans() throws(Complaint) -> Set<WorkloadName> {
+        Set(
+            try all().filter(\.isAlive).flatMap(\.hostStatus.setbacks).filter { $0.cause == .orphaned }.map(
+                \.workload))
+    }
+
+    /// - Parameter fallback: holds in its place should its version fail before it has proved itself.
+    package func send(_ subject: PlacementOrder.Subject, fallback: PlacementOrder.Subject? = nil)
+        throws(Complaint)
+    {
+        var order = PlacementOrder(domain: key?.bundle.id, issuedAt: WallTime.current(), subject: subject)
+        let last = StoredOrders.order(order.key, scope, in: runner.paths)
+        order.subject = subject.continuingLease(of: last?.spec)
+        // It follows the last one and that one's fallback, whatever the clocks of the hosts say.
+        if let last { order.issuedAt = max(order.issuedAt, last.fallbackTime + .milliseconds(1)) }
+        let host = ImageHost.ownName(runner.paths)
+        order.origin = host.map { PlacementOrder.Origin(host: $0, after: last) }
+        _ = try ask(.place(try encoded(order)))
+        guard let fallback else { return }
+        var next = PlacementOrder(domain: order.domain, issuedAt: order.fallbackTime, subject: fallback)
+        next.subject = fallback.continuingLease(of: order.spec)
+        next.origin = host.map { PlacementOrder.Origin(host: $0, after: order) }
+        _ = try ask(.placeFormer(try encoded(next)))
+    }
+
+    private func encoded(_ order: PlacementOrder) throws(Complaint) -> [UInt8] {
+        guard scope == .domain else { return order.unsigned() }
+        guard let key else {
+            throw Complaint(
+                "this host has no operator's key, by which others would follow it",
+                fix: OperatingHosts.advice(runner.paths, or: "mesh trust operator-key"))
+        }
+        return order.signed(by: key.key, certificate: key.certificate)
+    }
+
+    /// A workload by the name that somebody types; nil where there is none.
+    package func workload(called text: String) throws(Complaint) -> WorkloadName? {
+        let (names, text) = (try placed().works.map(\.workload), InstanceName(text).workload)
+        if let exact = names.first(where: { [text, "default/\(text)"].contains($0.description) }) {
+            return exact
+        }
+        let found = names.filter { $0.name == text }
+        return found.count == 1 ? found.first : nil
+    }
+
+    /// Until this host knows what the others say: a moment after it has begun to take part.
+    package func waitUntilHeard() throws(Complaint) {
+        for _ in 0..<(DomainHosts.beginningMilliseconds / 10) {
+            if case .hosts(let hosts) = try ask(.hosts), !hosts.isEmpty { return try waitForOthers() }
+            usleep(10_000)
+        }
+        throw Complaint(
+            "this host's part of the domain's state doesn't begin",
+            fix: "see mesh logs hosts, and mesh ps --wide")
+    }
+
+    /// The hosts of the domain that have sent no status, which no answer speaks of.
+    func unheard(_ answers: [HostAnswer]) -> [String] {
+        Set(otherHosts().map(\.name)).subtracting(answers.map(\.host)).sorted()
+    }
+
+    /// As the node knows them; none where it doesn't answer.
+    func otherHosts() -> [KnownHost] {
+        ((try? NodeQuestion.hosts(runner.paths)) ?? []).filter { !$0.isOwn }
+    }
+
+    /// How long a busy host may take to begin its part of the domain's state.
+    static let beginningMilliseconds = 30_000
+
+    /// The first work would all go to the hosts that are heard first. Some hosts may take no part, and are never heard.
+    private func waitForOthers() throws(Complaint) {
+        guard hasJustBegun else { return }
+        let expected = otherHosts().count(where: \.isHere)
+        let deadline = monotonicMilliseconds() + 3_000
+        while try all().count <= expected,
+            monotonicMilliseconds() < deadline
+        {
+            usleep(20_000)
+        }
+    }
+
+    /// This host's runner's, where it runs and takes part; nothing is started for it.
+    package static func running(_ paths: MeshPaths) -> DomainHosts? {
+        guard let runner = try? RunnerClient(paths) else { return nil }
+        return try? DomainHosts(runner)
+    }
+
+    /// The domain's, or this host alone where it is in none.
+    package static func needed(_ place: MeshDirectories) throws -> DomainHosts {
+        let runner = try RunnerClient.started(place)
+        let hosts = try DomainHosts(runner, begins: true) ?? DomainHosts(own: runner)
+        try hosts.waitUntilHeard()
+        try hosts.waitForNewHosts()
+        return hosts
+    }
+}

@@ -1,0 +1,36 @@
+import HostSupport
+import Identity
+import Placement
+import Workloads
+
+/// Questions about one host of the domain.
+package enum HostDuty {
+    package static func hostStatus(of name: String, _ hosts: DomainHosts) throws -> HostStatus {
+        let all = try hosts.all()
+        guard let host = all.first(where: { $0.hostStatus.host == name }) else {
+            throw Complaint(
+                "no host \"\(name)\" takes part",
+                fix: "there are \(all.map(\.hostStatus.host).joined(separator: ", "))")
+        }
+        return host.hostStatus
+    }
+
+    package static func isAlive(_ name: String, _ hosts: DomainHosts) throws -> Bool {
+        try hosts.all().contains { $0.hostStatus.host == name && $0.isAlive }
+    }
+
+    /// What runs there; of a host that doesn't answer, what runs nowhere else.
+    package static func left(on host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
+        let claims = try claims(of: host, hosts)
+        guard try !isAlive(host, hosts) else {
+            return claims.filter { hosts.scope == .domain || !IdentityPattern.meshOwn.matches($0) }
+        }
+        let elsewhere = Set(
+            try hosts.all().filter(\.isAlive).flatMap { $0.hostStatus.claims.keys.map(\.workload) })
+        return claims.filter { !elsewhere.contains($0) && !IdentityPattern.meshOwn.matches($0) }
+    }
+
+    package static func claims(of host: String, _ hosts: DomainHosts) throws -> [WorkloadName] {
+        Set(try hostStatus(of: host, hosts).claims.keys.map(\.workload)).sorted()
+    }
+}

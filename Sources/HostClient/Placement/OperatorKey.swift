@@ -1,0 +1,134 @@
+// The key that signs what other hosts are to run, where an operator keeps one on this host.
+
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+package struct OperatorKey {
+    package let key: SigningKeyPair
+    package let certificate: Certificate
+    let bundle: TrustBundle
+
+    /// Nil where this host has none. One that has the root's key makes one by itself, for all names.
+    package static func own(_ paths: MeshPaths) throws -> OperatorKey? {
+        guard let files = try TrustFiles(paths) else { return nil }
+        let revoked = HeldPolicy.revokedKeyIDs(paths)
+        for folder in paths.keyFolders where FileStatus(folder + "/placement.cert") != nil {
+            let bytes = try FileContent.read(
+                folder + "/placement.cert", atMost: Limits.certificateBytesMaximum + 1)
+            let key = SigningKeyPair(seed: try KeyFiles.key(folder + "/placement.key"))
+            if let certificate = try? Certificate(canonical: bytes),
+                objection(certificate, key.publicKey, files.bundle, revoked) == nil
+            {
+                return OperatorKey(key: key, certificate: certificate, bundle: files.bundle)
+            }
+        }
+        guard files.hasRootKey else { return nil }
+        let root = SigningKeyPair(seed: try KeyFiles.key(paths.rootKeyFile))
+        return try make(paths, files.bundle, by: root, for: [.everything], days: 365)
+    }
+
+    package static func make(
+        _ paths: MeshPaths, _ bundle: TrustBundle, by root: SigningKeyPair, for names: [IdentityPattern],
+        days: UInt64
+    ) throws -> OperatorKey {
+        let key = try pair(paths)
+        let certificate = try KeyFiles.certify(
+            .placement, key.publicKey, of: bundle, by: root, for: names,
+            on: try TrustFiles(paths)?.issuer?.signingKey.keyID, days: days)
+        try KeyFiles.replace(paths.placementCertificateFile, certificate.encoded)
+        return OperatorKey(key: key, certificate: certificate, bundle: bundle)
+    }
+
+    /// This host's, made where it is missing or was revoked.
+    package static func pair(_ paths: MeshPaths) throws -> SigningKeyPair {
+        try KeyFiles.makeFolder(paths.policyKeyFolder)
+        if FileStatus(paths.placementKeyFile) != nil {
+            let pair = SigningKeyPair(seed: try KeyFiles.key(paths.placementKeyFile))
+            if !HeldPolicy.revokedKeyIDs(paths).contains(pair.publicKey.keyID) { return pair }
+        }
+        try KeyFiles.replace(paths.placementKeyFile, try KeyFiles.random().withUnsafeBytes { Array($0) })
+        return SigningKeyPair(seed: try KeyFiles.key(paths.placementKeyFile))
+    }
+
+    /// Why the certificate doesn't let this key place anything now; nil where it does.
+    package static func objection(
+        _ certificate: Certificate, _ key: SigningPublicKey, _ bundle: TrustBundle,
+        _ revoked: Set<[UInt8]> = []
+    ) -> String? {
+        if certificate.kind != .placement { return "it is no operator's key's certificate" }
+        if certificate.signingKey != key { return "it is another key's" }
+        guard bundle.root(of: certificate) != nil else {
+            return "no root of the trust bundle signed it"
+        }
+        if certificate.revocableKeyIDs.contains(where: { revoked.contains($0) }) {
+            return "the policy revokes it"
+        }
+        let now = KeyFiles.now()
+        if now >= certificate.notAfter { return "it has ended" }
+        return now < certificate.notBefore ? "it isn't valid yet: check the clock" : nil
+    }
+
+    package func mayPlace(_ subject: PlacementOrder.Subject) -> Bool {
+        let names = certificate.contents.names
+        return switch subject {
+        case .run(let spec, _, _): names.contains { $0.matches(spec.workload) }
+        case .remove(let name): names.contains { $0.matches(name) }
+        case .host: names.contains(.everything)
+        }
+    }
+
+    func order(_ subject: PlacementOrder.Subject) -> [UInt8] {
+        PlacementOrder(domain: bundle.id, issuedAt: WallTime.current(), subject: subject)
+            .signed(by: key, certificate: certificate)
+    }
+
+    /// The same order in the place of one that another key has signed, and no later than that takes.
+    package func signedAnew(_ order: PlacementOrder) -> [UInt8] {
+        order.signedAnew(by: key, certificate: certificate, in: bundle)
+    }
+
+    /// An order with the next number after this one.
+    package func order(_ subject: PlacementOrder.Subject, after former: WallTime, isPause: Bool = false)
+        -> [UInt8]
+    {
+        var order = PlacementOrder(domain: bundle.id, issuedAt: former, subject: subject)
+        order.isPause = isPause
+        return signedAnew(order)
+    }
+}
+
+extension MeshPaths {
+    /// Where this host's operator's and policy keys may lie: those of its user, and those that the shared node has got.
+    package var keyFolders: [String] {
+        policyKeyFolder == policyFolder ? [policyFolder] : [policyKeyFolder, policyFolder]
+    }
+}
+
+extension KeyFiles {
+    /// A certificate for a policy key, or an operator's key, signed by a root.
+    ///
+    /// - Parameter host: the key id of the issuer of the host on which the key lies, where that is known.
+    package static func certify(
+        _ kind: CertificateContents.Kind, _ key: SigningPublicKey, of bundle: TrustBundle,
+        by root: SigningKeyPair, for names: [IdentityPattern] = [], on host: [UInt8]?, days: UInt64
+    ) throws -> Certificate {
+        try CertificateContents(
+            operating: kind, in: bundle.trustDomain, key: key, names: names, on: host, at: KeyFiles.now(),
+            for: .seconds(days * 86_400), serial: try KeyFiles.serial()
+        ).signed(by: root)
+    }
+
+    /// A request for such a certificate. It also says on which host the key lies, where this user may read the issuer's.
+    package static func request(
+        _ kind: CertificateContents.Kind, _ key: SigningKeyPair, _ bundle: TrustBundle, _ paths: MeshPaths
+    ) -> [UInt8] {
+        let issuer = (try? KeyFiles.key(paths.issuerKeyFile)).map { SigningKeyPair(seed: $0) }
+        return PolicyKeyRequest(
+            domain: bundle.id, key: key.publicKey, host: issuer?.publicKey, kind: kind
+        ).signed(by: key, on: issuer)
+    }
+}

@@ -1,0 +1,145 @@
+// The placer's answers, in words. Nothing is decided by these.
+
+import HostSupport
+import Identity
+import Placement
+import Workloads
+
+extension HostAnswer {
+    /// Behind the host's name: `runs shop/web`, `may not have it: it is drained`.
+    package var wording: String { verdictWording + (pressure.map { "; \($0.wording)" } ?? "") }
+
+    private var verdictWording: String {
+        switch verdict {
+        case .silent: "doesn't answer"
+        case .runs(let slots), .starts(let slots):
+            (isStarting ? "starts " : "runs ")
+                + ([slots.map(\.description).joined(separator: ", ")] + waits.map(\.wording)
+                + [refusal?.reason].compactMap { $0 }).joined(separator: "; ")
+        case .refuses: "can't have it: \(refusal?.reason ?? "")"
+        case .follows(let other, true): "could run it once it has ended on \(other)"
+        case .follows(let other, false):
+            "waits for \(other), where it may still run (mesh hosts drain \(other) --off)"
+        case .barred(let obstacle): "may not have it: \(obstacle.wording)"
+        case .could: "could run it"
+        }
+    }
+}
+
+extension HostPressure {
+    var wording: String {
+        let state =
+            cause == .disk
+            ? "disk \(isAcute ? "is" : "was") nearly full" : "memory \(isAcute ? "is" : "was") under pressure"
+        return "its \(state), so "
+            + (isAcute ? "work leaves it where it can" : "other hosts come first for a while")
+    }
+}
+
+extension HostAnswer.Obstacle {
+    fileprivate var wording: String {
+        switch self {
+        case .duty(let duty): "it is \(duty.rawValue)"
+        case .home(let home): "it must not run twice, and stays on \(home)"
+        case .condition(let condition): "it isn't \(condition.spelling)"
+        case .volume(let volume, let hosts): "the volume \(volume) is on \(hosts.joined(separator: ", "))"
+        }
+    }
+}
+
+extension BudgetWait {
+    package var wording: String { "\(slot) waits there: \(reason)" }
+
+    fileprivate var reason: String {
+        let wanted =
+            "\(rule.spelling) of \(total) " + (rule.isMissing ? "may be missing" : "are to stay ready")
+        return "\(wanted), and \(ready) are" + (rule.isMissing ? " ready" : "")
+            + (isForGood ? ", so that none can go" : "")
+    }
+}
+
+extension Setback {
+    /// Behind the workload's name.
+    ///
+    /// - Parameter host: that tells of it; nil where there is one alone.
+    package func wording(on host: String?) -> String {
+        let (place, back) = (host.map { "on \($0) " } ?? "", "; the former version is back")
+        return switch cause {
+        case .ended(let end): "\(place)ended with \(end)\(back)"
+        case .unhealthy(let reason): "\(place)was unhealthy\(Optional(reason).behindColon)\(back)"
+        case .overridden(let other):
+            "was changed \(place)and on \(other) at the same time; the change of \(other) holds"
+        case .notUpdated(let reason): "\(place)couldn't be updated: \(reason)"
+        case .undone: "was changed \(place)by a host that was removed meanwhile; that change is undone"
+        case .orphaned:
+            "holds \(place)by an order of a host that was removed meanwhile; apply it again, or end it by mesh rm"
+        }
+    }
+}
+
+extension DomainHosts {
+    package struct Opinion {
+        package let host: String
+        package let says: String
+    }
+
+    /// Each host's answer to a workload, for people who ask.
+    package func opinions(of name: WorkloadName) throws(Complaint) -> [Opinion] {
+        let view = try view()
+        var wait = ""
+        if let holdup = view.holdup(of: name, in: scope), case .need = holdup {
+            wait = ", and waits " + (try wording(of: try resolved(holdup)))
+        }
+        return view.answers(to: name).map { answer in
+            Opinion(host: answer.host, says: answer.wording + (answer.isWilling ? wait : ""))
+        }
+    }
+
+    /// Behind `waits`: `for shop/db to be healthy, which is starting`.
+    package func wording(of holdup: Holdup) throws(Complaint) -> String {
+        switch holdup {
+        case .need(let need, let state):
+            let how = try wording(of: state, need)
+            return need.wording + (how.isEmpty ? "" : ", which \(how)")
+        case .trial(let tried, true):
+            return "to be changed, and runs on as before, since \(tried.slot) \(try wording(ofFailed: tried))"
+        case .trial(let tried, false): return "to be changed until \(tried.slot) has shown that it works"
+        case .budget(let wait): return "to be changed: \(wait.reason)"
+        }
+    }
+
+    private func wording(of state: Holdup.Needed, _ need: Need) throws(Complaint) -> String {
+        switch state {
+        case .unknown: return scope == .host ? "isn't managed here" : "the domain doesn't have"
+        case .stopped: return "was stopped"
+        case .circular: return "waits for this one"
+        case .waits: return "waits itself"
+        case .lost: return "no host runs"
+        case .instance(nil, _): return ""
+        case .instance(let instance?, let isStuck):
+            if isStuck { return try wording(ofFailed: instance) }
+            guard instance.claim.signs.contains(.started) else { return "begins" }
+            guard need.condition == .healthy else { return "runs" }
+            return "is starting" + (try details(of: instance)?.health?.reason).behindColon
+        }
+    }
+
+    /// `ended with exit code 3: no config`, `is unhealthy: status 503`.
+    package func wording(ofFailed instance: PlacedInstance) throws(Complaint) -> String {
+        let kept = try details(of: instance)
+        if instance.claim.signs.contains(.unhealthy) {
+            return "is unhealthy" + (kept?.health?.reason).behindColon
+        }
+        return kept.map { "ended with \($0.lastEnd)" } ?? "has ended on \(instance.host)"
+    }
+
+    /// Nil for an instance on another host.
+    private func details(of instance: PlacedInstance) throws(Complaint) -> ManagedWorkload? {
+        guard try placed().host == instance.host else { return nil }
+        return try runner.list().first { $0.slot == instance.slot }
+    }
+}
+
+extension String? {
+    fileprivate var behindColon: String { flatMap { $0.isEmpty ? nil : ": \($0)" } ?? "" }
+}

@@ -1,0 +1,117 @@
+// The alert settings and their status, as this host's runner keeps them, and a change of them by `mesh apply`.
+
+import Glibc
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package struct StoredAlerts {
+    package let settings: AlertSettings
+    package let status: AlertStatus
+
+    package init(_ paths: MeshPaths) throws(Complaint) {
+        guard access(paths.alertsFolder, R_OK | X_OK) == 0 || errno == ENOENT else {
+            throw Complaint(
+                "\(paths.alertsFolder) can't be read: \(errorText(errno))",
+                fix: "run this as the user whose mesh it is")
+        }
+        func read(_ file: String) -> [UInt8]? { FileBytes.read(file, limit: Limits.alertFileBytesMaximum) }
+        settings = read(paths.alertSettingsFile).flatMap(AlertSettings.init(canonical:)) ?? AlertSettings()
+        status = read(paths.alertStatusFile).flatMap(AlertStatus.init(canonical:)) ?? AlertStatus()
+    }
+
+    /// Whether this host is in a domain, and no manager of it.
+    package static func isWithoutRight(_ hosts: DomainHosts?) -> Bool {
+        hosts.map { $0.key?.certificate.contents.names.contains(.everything) != true } ?? false
+    }
+
+    /// What keeps alerts from being sent, now or after the loss of a host.
+    package func findings(_ hosts: DomainHosts?, isRunning: Bool) -> [Finding] {
+        guard !settings.receivers.isEmpty else { return [] }
+        guard isRunning else {
+            return [
+                .bad(
+                    "alerts", "mesh-runner doesn't run, so this host sends none",
+                    fix: "mesh apply the file of the alerts")
+            ]
+        }
+        guard !StoredAlerts.isWithoutRight(hosts) else {
+            return [
+                .note(
+                    "alerts", "this host is no manager, so its own alerts aren't sent",
+                    fix: "apply them on a manager")
+            ]
+        }
+        var found = settings.receivers.compactMap { receiver in
+            status.failures[receiver.id].map {
+                Finding.bad("alerts", "\(receiver.label): \($0)", fix: "try mesh alerts test")
+            }
+        }
+        if !ProgramSearch.hasCurl {
+            found.append(
+                .bad("alerts", "this host can't send any without curl", fix: "as root: apt install curl"))
+        }
+        if status.senders.count == 1, status.behind.isEmpty,
+            (try? hosts?.all().count(where: \.isAlive)) ?? 0 > 1
+        {
+            found.append(
+                .note(
+                    "alerts", "only \(status.senders[0]) can send them, so its loss would go unreported",
+                    fix: "make another host with this release a manager: mesh hosts promote NAME"))
+        }
+        return found
+    }
+
+    /// The names of `for` that match no workload, and so let no alert through.
+    package func emptyFilters(_ runner: RunnerClient) -> [Finding] {
+        let scopes = [DomainHosts(own: runner), try? DomainHosts(runner)].compactMap { $0 }
+        let names =
+            scopes.flatMap { (try? $0.placed().works.map(\.workload)) ?? [] }
+            + scopes.flatMap { (try? $0.all().flatMap(\.hostStatus.details.own)) ?? [] }
+        return settings.receivers.flatMap { receiver in
+            receiver.names.filter { filter in !names.contains { AlertReceiver.filter(filter, matches: $0) } }
+                .map {
+                    .bad(
+                        "alerts", "\(receiver.label): for: \($0) matches no workload",
+                        fix: "write a project or a workload as mesh ps shows it, such as shop or shop/web")
+                }
+        }
+    }
+
+    /// For `mesh check`.
+    package static func findings(_ paths: MeshPaths) -> [Finding] {
+        guard let alerts = try? StoredAlerts(paths), !alerts.settings.receivers.isEmpty else { return [] }
+        let runner = try? RunnerClient(paths)
+        let found =
+            alerts.findings(runner.flatMap { try? DomainHosts($0) }, isRunning: runner != nil)
+            + (runner.map(alerts.emptyFilters) ?? [])
+        return found.isEmpty ? [.ok("alerts", alerts.summary)] : found
+    }
+
+    package var summary: String {
+        guard !settings.receivers.isEmpty else { return "none are sent" }
+        return settings.receivers.map(\.label).joined(separator: ", ")
+            + (status.senders.count > 1 ? "; sent by one of \(status.senders.joined(separator: ", "))" : "")
+    }
+}
+
+extension Trouble {
+    /// For a list of them.
+    package var line: String { Table.visible("\(title)\(name.isEmpty ? "" : " on \(host)"): \(text)") }
+}
+
+extension AlertReceiver {
+    /// Nil where its address names none.
+    package var endpoint: (host: String, port: UInt16)? {
+        let ports: [String: UInt16] = ["http": 80, "https": 443, "smtp": 25, "smtps": 465]
+        var (host, port) = (server[...], ports[address.prefix { $0 != ":" }.lowercased()])
+        if let colon = host.lastIndex(of: ":"), !host.hasSuffix("]") {
+            (host, port) = (host[..<colon], UInt16(host[host.index(after: colon)...]))
+        }
+        guard let port, port > 0, !host.isEmpty else { return nil }
+        return (String(host.filter { $0 != "[" && $0 != "]" }), port)
+    }
+}

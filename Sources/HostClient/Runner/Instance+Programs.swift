@@ -1,0 +1,45 @@
+// An instance as its launcher and its runner know it: its number, and its programs where it has several.
+
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+extension Instance {
+    /// How its programs are, where it has several.
+    package static func programs(ofLauncher launcher: Int32, in paths: MeshPaths) -> [ProgramStanding] {
+        let bytes = folder(ofLauncher: launcher, in: paths).flatMap { folder in
+            try? FileContent.read(folder + "/" + MeshPaths.programsName, atMost: 1 << 16)
+        }
+        return bytes.flatMap { ProgramStanding.read($0) } ?? []
+    }
+
+    package static func folder(ofLauncher launcher: Int32, in paths: MeshPaths) -> String? {
+        folders(in: paths).first { launch(in: $0)?.process == UInt64(launcher) }
+    }
+
+    /// Its launcher, and when that began, in milliseconds since 1970.
+    static func launch(in folder: String) -> (process: UInt64, begun: UInt64)? {
+        guard let record = try? FileContent.read(folder + "/launch", atMost: 4096),
+            case .array(let parts)? = try? CBOR(canonical: record), case .unsigned(let process)? = parts.first
+        else { return nil }
+        guard parts.count > 2, case .unsigned(let begun) = parts[2] else { return (process, 0) }
+        return (process, begun)
+    }
+
+    /// From 0 on; nil where no runner keeps it. The runner's folders tell it, since a runner renumbers running instances.
+    var number: UInt32? {
+        guard let paths, let name = try? WorkloadName(argument: workload),
+            let launcher = Instance.launch(in: folder)?.process
+        else { return nil }
+        let parent = FilePath.folder(of: paths.keptFolder(name))
+        for entry in entries(of: parent) where InstanceName(entry).workload == name.name {
+            let record = (try? FileContent.read("\(parent)/\(entry)/launch", atMost: 256)) ?? []
+            if record.starts(with: "\(launcher) ".utf8) { return InstanceName(entry).number ?? 0 }
+        }
+        return nil
+    }
+
+    /// A name that means this instance alone.
+    var title: String { number.map { "\(workload).\(UInt64($0) + 1)" } ?? label }
+}

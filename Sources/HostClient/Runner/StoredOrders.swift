@@ -1,0 +1,78 @@
+// The orders that this host's runner has accepted, read from its disk: no runner has to run for that.
+
+import ConfigFiles
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+package enum StoredOrders {
+    package static func order(_ key: String, _ scope: OrderScope, in paths: MeshPaths) -> PlacementOrder? {
+        (try? FileContent.read(paths.orderFile(key, scope), atMost: Limits.runnerFrameBytesMaximum))
+            .flatMap { PlacementOrder(accepted: $0) }
+    }
+
+    /// The spec that was applied last under this name; this host's own comes first.
+    package static func spec(of name: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
+        OrderScope.allCases.lazy.compactMap { order(PlacementOrder.key(of: name), $0, in: paths)?.spec }.first
+            ?? WorkloadSpec.kept(name, in: paths)
+    }
+
+    /// Whether the domain's order about it is by this host's operator's key.
+    package static func isSignedHere(_ name: WorkloadName, in paths: MeshPaths) -> Bool {
+        let file = paths.orderFile(PlacementOrder.key(of: name), .domain)
+        guard let bytes = try? FileContent.read(file, atMost: Limits.runnerFrameBytesMaximum),
+            let key = try? OperatorKey.own(paths)
+        else { return false }
+        return PlacementOrder.certificate(of: bytes)?.signingKey == key.certificate.signingKey
+    }
+
+    /// The images of all standing orders, of their predecessors, and of this host's instances.
+    package static func images(in paths: MeshPaths) -> [ImageDigests] { versions(in: paths).map(\.images) }
+
+    /// The specs of the same.
+    package static func versions(in paths: MeshPaths) -> [WorkloadSpec] {
+        specs(in: paths).keys.flatMap { name -> [WorkloadSpec] in
+            let key = PlacementOrder.key(of: name)
+            let specs = OrderScope.allCases.flatMap { scope in
+                [key, PlacementOrder.formerPrefix + key].map { order($0, scope, in: paths)?.spec }
+            }
+            return (specs + [WorkloadSpec.kept(name, in: paths)]).compactMap { $0 }
+        }
+    }
+
+    /// Of all workloads, also of those that an earlier release keeps without an order.
+    package static func specs(in paths: MeshPaths) -> [WorkloadName: WorkloadSpec] {
+        var specs: [WorkloadName: WorkloadSpec] = [:]
+        for namespace in entries(of: paths.keptFolder) {
+            for name in entries(of: "\(paths.keptFolder)/\(namespace)") {
+                guard let workload = try? WorkloadName(namespace: namespace, name: name) else { continue }
+                specs[workload] = WorkloadSpec.kept(workload, in: paths)
+            }
+        }
+        for scope in [OrderScope.domain, .host] {
+            for key in entries(of: paths.ordersFolder(scope)) where key.hasPrefix(PlacementOrder.keyPrefix) {
+                if let spec = order(key, scope, in: paths)?.spec { specs[spec.workload] = spec }
+            }
+        }
+        return specs
+    }
+}
+
+extension WorkloadSpec {
+    /// The one that the first instance on this host follows; nil where there is none.
+    package static func kept(_ workload: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
+        let path = paths.keptFolder(workload) + "/wish"
+        guard let bytes = try? FileContent.read(path, atMost: Limits.runnerFrameBytesMaximum),
+            case .array(let parts)? = try? CBOR(canonical: bytes), case .bytes(let spec)? = parts.first
+        else { return nil }
+        return try? WorkloadSpec(canonical: spec)
+    }
+
+    /// Its typed config. An earlier release kept the text alone.
+    package func readConfiguration(trustDomain: String? = nil) -> WorkloadConfiguration? {
+        typed
+            ?? (try? ConfigurationCompiler.compile(configuration, file: source, trustDomain: trustDomain))?
+            .configuration
+    }
+}

@@ -1,0 +1,79 @@
+// TO:PORT, as `mesh explain` takes it.
+
+import HostSupport
+import Identity
+import Workloads
+
+/// Where a flow would go, or a message.
+package enum Destination: Equatable {
+    case workload(WorkloadName, ServicePort)
+    case outside(host: String, ServicePort)
+    /// To whoever subscribes to it, or to one workload alone.
+    case channel(String, WorkloadName?)
+
+    /// `web:8080`, `shop/web:53/udp`, `web.mesh:80`, a name or address outside such as `example.com:443`, or a channel:
+    /// `channel:orders.new`, `channel:orders.new@billing`.
+    ///
+    /// - Parameter namespace: the caller's, for a name that gives none.
+    package init(parsing text: String, namespace: String) throws(Complaint) {
+        if let channel = try Destination.channel(text, namespace: namespace) {
+            self = channel
+            return
+        }
+        let wrong = Complaint(
+            "\"\(text)\" is not TO:PORT",
+            fix: "write web:8080, shop/web:53/udp, example.com:443 or channel:orders.new",
+            exitCode: 64)
+        guard let colon = text.lastIndex(of: ":"),
+            let port = try? ServicePort(parsing: String(text[text.index(after: colon)...]))
+        else { throw wrong }
+        var host = text[..<colon].lowercased()
+        if host.hasPrefix("["), host.hasSuffix("]") { host = String(host.dropFirst().dropLast()) }
+        if NetworkLiteral.isAddress(host) {
+            self = .outside(host: host, port)
+        } else if host.contains("/") || !host.contains(".") {
+            let parts = MeshNames.dashed(host).split(separator: "/", omittingEmptySubsequences: false)
+                .map(String.init)
+            guard parts.count <= 2,
+                let name = try? WorkloadName(
+                    namespace: parts.count == 2 ? parts[0] : namespace, name: parts[parts.count - 1])
+            else { throw wrong }
+            self = .workload(name, port)
+        } else {
+            switch MeshNames.read(host, namespace: namespace) {
+            case .workload(let name): self = .workload(name, port)
+            case .version(let name, _): self = .workload(name, port)
+            case .meshOther: throw wrong
+            case .reverse, .outside: self = .outside(host: host, port)
+            }
+        }
+    }
+    /// Nil where it is none: a workload may be called `channel`, too, and then has a port.
+    private static func channel(_ text: String, namespace: String) throws(Complaint) -> Destination? {
+        let prefix = "channel:"
+        guard text.hasPrefix(prefix) else { return nil }
+        let rest = text.dropFirst(prefix.count)
+        if (try? ServicePort(parsing: String(rest))) != nil { return nil }
+        let parts = rest.split(separator: "@", omittingEmptySubsequences: false).map(String.init)
+        let name = parts.dropLast(parts.count > 1 ? 1 : 0).joined(separator: "@")
+        guard !name.isEmpty else {
+            throw Complaint(
+                "\"\(text)\" names no channel",
+                fix: "write channel:orders.new, or channel:orders.new@billing",
+                exitCode: 64)
+        }
+        guard parts.count > 1 else { return .channel(name, nil) }
+        let ends = parts[parts.count - 1].split(separator: "/", omittingEmptySubsequences: false)
+            .map(String.init)
+        guard ends.count <= 2,
+            let subscriber = try? WorkloadName(
+                namespace: ends.count == 2 ? ends[0] : namespace, name: ends[ends.count - 1])
+        else {
+            throw Complaint(
+                "\"\(parts[parts.count - 1])\" is no workload's name",
+                fix: "write the subscriber behind the last @, such as channel:orders.new@billing",
+                exitCode: 64)
+        }
+        return .channel(name, subscriber)
+    }
+}

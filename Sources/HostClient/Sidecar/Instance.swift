@@ -1,0 +1,170 @@
+// The instances that run, and which of them a name means.
+
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+/// A running instance, as its folder and its sidecar tell of it.
+package struct Instance {
+    package let folder: String
+    /// The answer to `GET /status`, or why there is none.
+    package let status: Result<JSON, AdminFailure>
+    /// By which its number is found.
+    package var paths: MeshPaths?
+
+    package init(folder: String, status: Result<JSON, AdminFailure>, paths: MeshPaths? = nil) {
+        self.folder = folder
+        self.status = status
+        self.paths = paths
+    }
+
+    package var socket: String { folder + "/" + MeshPaths.adminSocketName }
+
+    /// The folder's name: the first 16 digits of the instance id.
+    package var shortID: String {
+        String(folder[(folder.lastIndex(of: "/").map(folder.index(after:)) ?? folder.startIndex)...])
+    }
+
+    package var report: JSON { (try? status.get()) ?? .null }
+
+    /// `namespace/name`; from the configuration in the folder where the sidecar is silent.
+    package var workload: String {
+        report["workload"].text ?? configuration?.workload.description ?? "unknown"
+    }
+
+    /// The whole id, where the sidecar tells it.
+    package var id: String { report["instance"].text ?? shortID }
+
+    /// Eight digits, as people read them.
+    package var label: String { String(id.prefix(8)) }
+
+    package var configuration: WorkloadConfiguration? {
+        let path = folder + "/" + MeshPaths.configurationName
+        let bytes = try? FileContent.read(path, atMost: Limits.configurationBytesMaximum * 2)
+        return bytes.flatMap { try? WorkloadConfiguration(canonical: $0) }
+    }
+
+    /// What the command line gave that started it.
+    package var flags: LaunchFlags {
+        let path = folder + "/" + MeshPaths.flagsName
+        let bytes = try? FileContent.read(path, atMost: Limits.configurationBytesMaximum * 2)
+        return bytes.flatMap { try? LaunchFlags(canonical: $0) } ?? LaunchFlags()
+    }
+}
+
+extension Instance {
+    /// Every instance that runs, by workload and then by id. Folders of ended ones are passed over. Root
+    /// sees those too that its launcher has started for other users.
+    package static func all(in paths: MeshPaths) throws(Complaint) -> [Instance] {
+        let folder = paths.instancesFolder
+        if access(folder, R_OK | X_OK) != 0, errno != ENOENT {
+            throw Complaint(
+                "the instances in \(folder) can't be read: \(errorText(errno))",
+                fix: "run this as the user whose mesh it is")
+        }
+        let folders = folders(in: paths)
+        let answers = AdminClient.ask(
+            folders.map { ($0 + "/" + MeshPaths.adminSocketName, AdminQuestion.get("/status")) })
+        var instances: [Instance] = []
+        for (folder, answer) in zip(folders, answers) where answer != .failure(.gone) {
+            let status = answer.flatMap { answer -> Result<JSON, AdminFailure> in
+                answer.json.map { .success($0) } ?? .failure(.malformed)
+            }
+            instances.append(Instance(folder: folder, status: status, paths: paths))
+        }
+        if instances.isEmpty, MeshPlace.isInsideWorkload {
+            throw Complaint(
+                "this is inside a workload, which sees nothing of the mesh around it",
+                fix: "run mesh on the host")
+        }
+        return instances.sorted { ($0.workload, $0.shortID) < ($1.workload, $1.shortID) }
+    }
+
+    /// Those of ended ones among them.
+    package static func folders(in paths: MeshPaths) -> [String] {
+        let own = entries(of: paths.instancesFolder).map { paths.instancesFolder + "/" + $0 }
+        return geteuid() == 0 ? own + ofOtherUsers(paths) : own
+    }
+
+    /// Folders of instances that were started with `user: NAME`. They are their users' own, who may put
+    /// there what they like: nothing is followed out of them.
+    private static func ofOtherUsers(_ paths: MeshPaths) -> [String] {
+        let top = paths.runtime + "/user"
+        return entries(of: top).flatMap { user -> [String] in
+            guard let owner = uid_t(user) else { return [] }
+            let instances = "\(top)/\(user)/instances"
+            return entries(of: instances).map { instances + "/" + $0 }.filter { folder in
+                let socket = folder + "/" + MeshPaths.adminSocketName
+                return isOwn(instances, S_IFDIR, owner) && isOwn(folder, S_IFDIR, owner)
+                    && isOwn(socket, S_IFSOCK, owner)
+            }
+        }
+    }
+
+    private static func isOwn(_ path: String, _ kind: mode_t, _ owner: uid_t) -> Bool {
+        var status = stat()
+        return lstat(path, &status) == 0 && status.st_mode & S_IFMT == kind && status.st_uid == owner
+    }
+
+    /// The instances of one workload: `name`, `namespace/name`; or one of them: `name.2`, or the beginning of its id.
+    package static func named(_ name: String, in paths: MeshPaths) throws(Complaint) -> [Instance] {
+        let all = try all(in: paths)
+        let found = all.filter { $0.isCalled(name) }
+        guard !found.isEmpty else {
+            if case let others = all.filter({ $0.isCalled(InstanceName(name).workload) }), !others.isEmpty {
+                throw Complaint(
+                    "the instance \"\(name)\" doesn't run on this host",
+                    fix: "use one of: \(others.map(\.title).sorted().joined(separator: ", "))")
+            }
+            let running = Set(all.map(\.workload)).sorted()
+            let near = Spelling.nearest(
+                to: name, among: running.map { $0.split(separator: "/").last.map(String.init) ?? $0 })
+            throw Complaint(
+                "no instance of \"\(name)\" runs in \(paths.runtime)",
+                fix: near.map { "did you mean \($0)?" }
+                    ?? (running.isEmpty
+                        ? "start it with mesh-launch" : "use one of: \(running.joined(separator: ", "))"))
+        }
+        let workloads = Set(found.map(\.workload)).sorted()
+        guard workloads.count == 1 else {
+            throw Complaint(
+                "\"\(name)\" means several workloads", fix: "use one of: \(workloads.joined(separator: ", "))"
+            )
+        }
+        return found
+    }
+
+    package func isCalled(_ text: String) -> Bool {
+        if case let one = InstanceName(text), let wanted = one.number {
+            return isCalled(one.workload) && number == wanted
+        }
+        let name = MeshNames.dashed(text)
+        return workload == name || workload.hasSuffix("/" + name)
+            || (name.count >= 4 && id.hasPrefix(name.lowercased()))
+            // A sidecar that is silent tells no more than the beginning.
+            || (name.count > id.count && id.count == 16 && name.lowercased().hasPrefix(id))
+    }
+}
+
+extension Instance {
+    /// Whose virtual address, or local half of one, this is to the instance: its sidecar keeps the table.
+    package func workload(at address: String) -> WorkloadName? {
+        guard let address = Instance.number(address),
+            let bytes = try? FileContent.read(
+                folder + "/" + MeshPaths.addressesName, atMost: Instance.addressesBytesMaximum),
+            let table = try? VirtualAddresses(canonical: bytes)
+        else { return nil }
+        return table.v4(of: address).flatMap(table.workload(at:))
+    }
+
+    private static func number(_ text: String) -> IPAddress? {
+        var bytes = [UInt8](repeating: 0, count: 16)
+        if inet_pton(AF_INET, text, &bytes) == 1 { return IPAddress(Array(bytes.prefix(4))) }
+        return inet_pton(AF_INET6, text, &bytes) == 1 ? IPAddress(bytes) : nil
+    }
+
+    /// Every address of the network, with the longest names.
+    private static let addressesBytesMaximum = 16 << 20
+}

@@ -1,0 +1,125 @@
+// Files that hold keys: made for their owner alone, whole or not at all.
+//
+// What root writes into the domain of the node of all users is that node's.
+
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+package enum KeyFiles {
+    /// A folder of one's own, 0700; made where it is missing, with those above it.
+    package static func makeFolder(_ path: String) throws(Complaint) {
+        for index in path.indices.dropFirst() where path[index] == "/" {
+            mkdir(String(path[..<index]), 0o700)
+        }
+        let owner = KeyFiles.owner(of: path)
+        let isNew = mkdir(path, 0o700) == 0
+        if isNew || errno == EEXIST {
+            if isNew, owner != geteuid() { chown(path, owner, gid_t.max) }
+            if MeshPaths.isPrivateFolder(path, of: geteuid()) || MeshPaths.isPrivateFolder(path, of: owner) {
+                return
+            }
+        }
+        let code = errno
+        throw Complaint(
+            "the directory \(path) can't be used: \(errorText(code == 0 ? EPERM : code))",
+            fix: code == ENOENT || code == EACCES
+                ? "make it yourself: mkdir -m 700 -p \(path)"
+                : "it must be yours, and writable by nobody else")
+    }
+
+    /// Writes a new file, 0600; one that is there is never replaced.
+    package static func create(_ path: String, _ bytes: [UInt8]) throws(Complaint) {
+        let file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0o600)
+        guard file >= 0 else {
+            throw Complaint(
+                "\(path) can't be made: \(errorText(errno))",
+                fix: errno == EEXIST ? "name another file, or move that one away" : "check the directory")
+        }
+        defer { close(file) }
+        let owner = KeyFiles.owner(of: path)
+        if owner != geteuid() { fchown(file, owner, gid_t.max) }
+        guard writeAll(file, bytes), fsync(file) == 0 else {
+            let reason = errorText(errno)
+            unlink(path)
+            throw Complaint("\(path) can't be written: \(reason)", fix: "make room on that disk")
+        }
+    }
+
+    /// Writes a file beside its place and renames it there.
+    package static func replace(_ path: String, _ bytes: [UInt8]) throws(Complaint) {
+        let fresh = path + ".new"
+        unlink(fresh)
+        try create(fresh, bytes)
+        // The bundle of all users stays readable by them.
+        if owner(of: path) != geteuid(), let former = FileStatus(path) {
+            chmod(fresh, mode_t(former.permissions & 0o644))
+        }
+        guard Durable.rename(fresh, to: path) else {
+            throw Complaint("\(path) can't be put in place: \(errorText(errno))", fix: "check the directory")
+        }
+    }
+
+    /// Whom a new file belongs to: oneself, but in the domain of the node of all users.
+    private static func owner(of path: String) -> uid_t {
+        guard geteuid() == 0, path.hasPrefix(MeshPaths.systemDomain + "/") else { return geteuid() }
+        return FileStatus(MeshPaths.systemDomain)?.owner ?? 0
+    }
+
+    /// 32 bytes that nobody else may read.
+    package static func key(_ path: String) throws(Complaint) -> SecretBytes {
+        var bytes = try FileContent.read(path, atMost: 33)
+        defer { SecretMemory.wipe(&bytes) }
+        guard bytes.count == 32 else {
+            throw Complaint("\(path) isn't a key of 32 bytes", fix: "restore it from a backup")
+        }
+        guard let status = FileStatus(path), status.permissions & 0o077 == 0 else {
+            throw Complaint("\(path) can be read by others", fix: "chmod 600 \(path)")
+        }
+        return SecretBytes(copying: bytes)
+    }
+
+    package static func random() throws(Complaint) -> SecretBytes {
+        var bytes = [UInt8](repeating: 0, count: 32)
+        guard getentropy(&bytes, bytes.count) == 0 else {
+            throw Complaint("the kernel gives no random bytes: \(errorText(errno))", fix: "try again")
+        }
+        defer { SecretMemory.wipe(&bytes) }
+        return SecretBytes(copying: bytes)
+    }
+
+    package static func serial() throws(Complaint) -> UInt64 {
+        try random().withUnsafeBytes { $0.loadUnaligned(as: UInt64.self) >> 1 } + 1
+    }
+
+    /// In whole seconds.
+    package static func now() -> WallTime { WallTime(seconds: WallTime.current().seconds) }
+}
+
+/// The offline folder of a domain's root.
+package struct RootFolder {
+    package let path: String
+
+    package init(path: String) {
+        self.path = path
+    }
+
+    package var rootKeyFile: String { path + "/root.key" }
+    /// The trust folder of a manager that joined has its root under another name.
+    package var signingKeyFile: String {
+        let later = path + "/manager.key"
+        return FileStatus(rootKeyFile) == nil && FileStatus(later) != nil ? later : rootKeyFile
+    }
+    package var bundleFile: String { path + "/bundle" }
+    package var discoveryKeyFile: String { path + "/discovery.key" }
+
+    package func bundle() throws(Complaint) -> TrustBundle {
+        let bytes = try FileContent.read(bundleFile, atMost: Limits.trustBundleBytesMaximum + 1)
+        do { return try TrustBundle(canonical: bytes) } catch {
+            throw Complaint("\(bundleFile) isn't a trust bundle: \(error)", fix: "restore it from a backup")
+        }
+    }
+}

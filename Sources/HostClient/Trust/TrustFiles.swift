@@ -1,0 +1,37 @@
+// The trust domain as its files tell of it. None of its keys is ever read here.
+
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+package struct TrustFiles {
+    package let bundle: TrustBundle
+    /// This host's issuer; nil where it has none yet, or where this user may not read it.
+    package let issuer: Certificate?
+    /// Whether the root's key lies on this disk, as it does in a local domain.
+    package let hasRootKey: Bool
+
+    /// Nil where there is no trust domain yet.
+    package init?(_ paths: MeshPaths) throws(Complaint) {
+        let path = paths.trustBundleFile
+        guard FileStatus(paths.trustFolder) != nil else { return nil }
+        let bytes = try FileContent.read(path, atMost: Limits.trustBundleBytesMaximum + 1)
+        do { bundle = try TrustBundle(canonical: bytes) } catch {
+            throw Complaint(
+                "\(path) isn't a trust bundle: \(error)", fix: "restore the directory from a backup",
+                exitCode: 1
+            )
+        }
+        let certificate = paths.issuerCertificateFile
+        issuer = (try? FileContent.read(certificate, atMost: Limits.certificateBytesMaximum + 1))
+            .flatMap { try? Certificate(canonical: $0) }
+        hasRootKey = FileStatus(paths.rootKeyFile) != nil
+    }
+
+    /// The name of one's own trust domain, where it is known.
+    package static func ownDomain(_ paths: MeshPaths) -> String? {
+        ((try? TrustFiles(paths)) ?? nil)?.bundle.trustDomain
+    }
+}

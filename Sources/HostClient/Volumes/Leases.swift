@@ -1,0 +1,45 @@
+import Identity
+import Placement
+import Workloads
+
+extension PlacementOrder.Subject {
+    /// Keeps the lease of the last order, or begins one. Voters never grant one epoch to two homes.
+    func continuingLease(of last: WorkloadSpec?) -> Self {
+        guard case .run(var spec, let isStopped, let turn) = self, !spec.place.home.isEmpty else {
+            return self
+        }
+        var data = spec.place.data
+        data.leaseOrigin = last?.place.data.leaseOrigin ?? data.leaseOrigin
+        if data.takesOver, data.leaseOrigin == nil, !spec.volumes.isEmpty {
+            data.leaseOrigin = LeaseOrigin(
+                host: spec.place.home, time: VolumeRecords.clock)
+        }
+        if data.leaseOrigin != nil, let last, last.place.home != spec.place.home {
+            data.epoch = max(data.epoch, last.place.data.epoch + 1)
+        }
+        spec.place.data = data
+        return .run(spec, isStopped: isStopped, turn: turn)
+    }
+}
+
+extension PlacedList {
+    /// Nil for a workload without `takeover`.
+    package func lease(of name: WorkloadName, _ hosts: [DomainHosts.Host]) -> LeaseView? {
+        guard let work = works.first(where: { $0.workload == name }), let origin = work.place.data.lease
+        else {
+            return nil
+        }
+        var living: [String: LeaseStatus] = [:]
+        for host in hosts where host.isAlive {
+            living[host.hostStatus.host] = host.hostStatus.details.leases[name]
+        }
+        return LeaseView(
+            origin, term: LeaseTerm(epoch: work.place.data.epoch, holder: work.home), living: living,
+            off: Set(formerHosts.compactMap { try? HostStatus(canonical: $0).host }))
+    }
+}
+
+extension [DomainHosts.Host] {
+    /// Whether fewer than half of them answer.
+    package var isMinorityAlive: Bool { count(where: \.isAlive) * 2 < count }
+}

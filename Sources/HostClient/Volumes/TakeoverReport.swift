@@ -1,0 +1,108 @@
+// Whether a service with `takeover` would survive the loss of its home, in words.
+
+import HostSupport
+import Placement
+import Workloads
+
+package struct TakeoverReport {
+    static let witnessAdvice =
+        "add a third host as a witness, which needs no room for data: mesh invite --may-run 'witness/*'"
+
+    /// Whether another host would go on by itself.
+    package private(set) var isReady = false
+    package private(set) var text = ""
+    /// Empty where nothing is to be done.
+    package private(set) var fix = ""
+
+    package var line: String { text + (fix.isEmpty ? "" : "; \(fix)") }
+
+    package var json: JSON {
+        .object(["ready": .bool(isReady), "says": .text(text), "advice": fix.isEmpty ? .null : .text(fix)])
+    }
+
+    /// Nil for a group without `takeover`.
+    ///
+    /// - Parameter hosts: nil where this host is in no domain.
+    package init?(_ group: VolumeGroup, _ hosts: DomainHosts?) throws(Complaint) {
+        guard group.takesOver else { return nil }
+        let all = try hosts?.all() ?? []
+        guard let hosts, !group.home.isEmpty, case let list = try hosts.placed(),
+            let lease = group.members.lazy.compactMap({ list.lease(of: $0.spec.workload, all) }).first,
+            lease.voters.hosts.count >= 3 || TakeoverReport.shortage(among: all) == nil
+        else {
+            (text, fix) =
+                TakeoverReport.shortage(among: all)
+                ?? ("no takeover: this host keeps it for itself alone", "apply it where an operator's key is")
+            return
+        }
+        let others = all.filter { $0.isAlive && $0.hostStatus.host != group.home }
+        let voters = lease.voters.hosts.joined(separator: ", ")
+        if lease.voters.hosts.count < 3 {
+            (text, fix) = ("no takeover yet: the voters are \(voters)", "three hosts have to answer once")
+        } else if lease.answering.count(where: { $0 != group.home }) * 2 <= lease.voters.hosts.count {
+            text = "no takeover now: of the voters \(voters), too few answer besides \(group.home)"
+            fix = "bring the others back, or add a host"
+        } else if !others.contains(where: {
+            group.members.map(\.spec.workload).allSatisfy($0.hostStatus.details.mayOperate)
+        }) {
+            text = "no takeover: no host besides \(group.home) has an operator's key for it"
+            fix = "give one a key: mesh trust operator-key"
+        } else if let copy = try group.successor(all, hosts, list), let held = copy.held {
+            isReady = true
+            text = "\(copy.host) takes over if \(group.home) is lost, from a copy that is \(held.age) old now"
+        } else {
+            text = "no takeover now: no host that answers and takes work has the newest copy"
+            fix = "see mesh volume list"
+        }
+    }
+
+    /// Nil where there are enough hosts that can vote.
+    private static func shortage(among hosts: [DomainHosts.Host]) -> (what: String, fix: String)? {
+        let earlier = hosts.map(\.hostStatus).filter { !$0.details.copiesVolumes }.map(\.host)
+        guard hosts.count - earlier.count < 3 else { return nil }
+        if hosts.count >= 3 {
+            return (
+                "no takeover: it needs three hosts, and hosts of an earlier release don't count",
+                "upgrade \(earlier.joined(separator: ", "))"
+            )
+        }
+        guard hosts.count == 2 else {
+            return ("no takeover: it needs three hosts", "add them by mesh invite")
+        }
+        return (
+            "no takeover: neither of two hosts can tell a dead partner from a network partition, so after a loss it waits for mesh hosts drain"
+                + " HOST --off", witnessAdvice
+        )
+    }
+
+    /// For `mesh plan` and `mesh apply`.
+    package static func notes(on specs: [WorkloadSpec], _ paths: MeshPaths) -> [String] {
+        let wanted = specs.filter { $0.place.data.takesOver && !$0.volumes.isEmpty }
+        guard !wanted.isEmpty else { return [] }
+        let shortage = shortage(among: (try? DomainHosts.ofVolumes(paths)?.all()) ?? [])
+        return wanted.map { spec in
+            guard let shortage else {
+                return
+                    "note: \(spec.workload) goes on from its newest copy if its host is lost, without the writes since;"
+                    + " it is stopped while its host reaches no majority"
+            }
+            return "note: \(spec.workload): \(shortage.what); \(shortage.fix)"
+        }
+    }
+}
+
+extension VolumeRecord.TakeoverNote {
+    /// - Parameter host: the one that has the volume now.
+    package func wording(on host: String) -> String {
+        let (ago, age) = (max(0, WallClock.now() - Int(time / 1_000)), Int((copyAge + 999) / 1_000))
+        return "\(host) took over from \(source) \(Amount.span(seconds: ago)) ago, with a copy that was"
+            + " \(Amount.span(seconds: age)) old; later writes stay on \(source)"
+    }
+
+    package var json: JSON {
+        .object([
+            "from": .text(source), "time": .text(WallClock.rfc3339(Int(time / 1_000))),
+            "time_ms": .number(Int(time)), "copy_age_ms": .number(Int(copyAge)),
+        ])
+    }
+}

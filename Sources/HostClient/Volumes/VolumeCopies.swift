@@ -1,0 +1,115 @@
+// Where a workload's volumes and their copies lie, the newest first: by epoch, then by when each was last in use. Pure.
+//
+// A volume that a program uses is as new as that host was heard last. A copy is never newer than the volume that it came
+// from. A host of an earlier release doesn't say when a volume was in use; what it has counts as older than all else.
+
+import ConfigFiles
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package struct VolumeCopies {
+    package struct Copy: Equatable {
+        package enum Standing {
+            case here
+            /// The host doesn't answer.
+            case silent
+            /// Somebody has said that it is gone.
+            case off
+        }
+
+        package let host: String
+        package let standing: Standing
+        /// In seconds since 1970; nil where that isn't known.
+        package let usedAt: Int?
+        /// Nil for a volume that no order has claimed, such as one that was restored: its time alone decides.
+        var epoch: UInt64?
+        /// Nil for the volumes themselves.
+        package var held: VolumeRecord?
+    }
+
+    package let all: [Copy]
+    private let now: Int
+
+    /// - Parameters:
+    ///   - users: workloads that have one of the volumes.
+    ///   - former: the last host statuses of hosts that were given up.
+    ///   - seen: when each host was last seen, in seconds since 1970.
+    init(
+        of volumes: [String], users: Set<WorkloadName>, on hosts: [DomainHosts.Host], former: [HostStatus],
+        seen: [String: Int], home: String, now: Int
+    ) {
+        func copy(_ hostStatus: HostStatus, _ standing: Copy.Standing) -> Copy? {
+            let here = volumes.filter(hostStatus.volumes.contains)
+            guard !here.isEmpty else { return nil }
+            var times = here.compactMap { hostStatus.details.volumeTimes[$0].map { Int(clamping: $0) } }
+            let isUsed = hostStatus.claims.contains { slot, claim in
+                users.contains(slot.workload) && claim.standing != .completed
+            }
+            if isUsed, let time = standing == .here ? now : seen[hostStatus.host] { times.append(time) }
+            let epoch = here.compactMap { hostStatus.details.record(of: $0)?.epoch }.max()
+            return Copy(host: hostStatus.host, standing: standing, usedAt: times.max(), epoch: epoch)
+        }
+        let hostStatuses: [(HostStatus, Copy.Standing)] =
+            hosts.map { ($0.hostStatus, $0.isAlive ? .here : .silent) } + former.map { ($0, .off) }
+        let live = hostStatuses.compactMap(copy)
+        // A copy from before the service had all its volumes can't stand in for them.
+        let needed = volumes.filter { volume in
+            hostStatuses.contains { $0.0.details.record(of: volume) != nil }
+        }
+        let held = hostStatuses.filter { $0.1 != .off }.flatMap { hostStatus, standing in
+            hostStatus.details.copies(of: volumes).filter { needed.allSatisfy($0.volumes.contains) }.map {
+                Copy(
+                    host: hostStatus.host, standing: standing, usedAt: Int($0.time / 1_000), epoch: $0.epoch,
+                    held: $0)
+            }
+        }
+        let highest = (live + held).compactMap(\.epoch).max() ?? 0
+        func rank(_ copy: Copy) -> (UInt64, Int, UInt64, Int) {
+            let source = live.first { $0.host == copy.held?.source && $0.epoch == copy.epoch }
+            let time = min(copy.usedAt ?? 0, source.map { $0.usedAt ?? 0 } ?? .max)
+            return (copy.epoch ?? highest, time, copy.held?.time ?? .max, copy.host == home ? 1 : 0)
+        }
+        all = (live + held).sorted { rank($0) != rank($1) ? rank($0) > rank($1) : $0.host < $1.host }
+        self.now = now
+    }
+
+    /// The newest one where the workload may run now, besides that of a host.
+    package func living(but host: String) -> Copy? { all.first { $0.standing == .here && $0.host != host } }
+
+    /// The data with which the workload starts once a person has given its home up, without another word: the newest there is,
+    /// or the newest of the copies that its file asks for.
+    package func successor(of home: String, isCopied: Bool) -> Copy? {
+        guard let copy = living(but: home) else { return nil }
+        let isNewest = all.first { $0.host != home || copy.held == nil || !isCopied } == copy
+        return isNewest ? copy : nil
+    }
+
+    func age(of copy: Copy) -> Int? { copy.usedAt.map { max(0, now - $0) } }
+
+    /// `was last in use 12m05s ago`, or `is 42s old`
+    package func wording(of copy: Copy) -> String {
+        if copy.held != nil { return "is \(Amount.span(seconds: age(of: copy))) old" }
+        return age(of: copy).map { "was last in use \(Amount.span(seconds: $0)) ago" }
+            ?? "was in use at a time that isn't known"
+    }
+
+    /// What to type for it: an age that it still has some minutes later.
+    package func typedAge(of copy: Copy) -> String {
+        guard let age = age(of: copy) else { return VolumeCopies.anyAge }
+        if age < 5_400 { return "\((age / 60 + 15) / 10 * 10)m" }
+        return age < 172_800 ? "\(age / 3_600 + 1)h" : "\(age / 86_400 + 1)d"
+    }
+
+    /// Whether a copy isn't older than somebody has typed.
+    package func isAccepted(_ copy: Copy, by text: String) throws(Complaint) -> Bool {
+        // For an age that nobody knows.
+        if text == VolumeCopies.anyAge { return copy.usedAt == nil }
+        let span = try PolicyGrammar.stated { () throws(ConfigurationError) in try PolicyGrammar.span(text) }
+        return age(of: copy).map { $0 <= Int(span.milliseconds / 1_000) } ?? false
+    }
+
+    static let anyAge = "any"
+}

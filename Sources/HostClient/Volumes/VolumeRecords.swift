@@ -1,0 +1,78 @@
+// This host's files of `VolumeRecord`, from which the runner tells the other hosts.
+
+import Glibc
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package struct VolumeRecords {
+    package let paths: MeshPaths
+
+    package init(paths: MeshPaths) {
+        self.paths = paths
+    }
+
+    /// In milliseconds since 1970.
+    package static var clock: UInt64 { UInt64(clamping: WallTime.current().milliseconds) }
+
+    package var all: [VolumeRecord] {
+        entries(of: paths.volumeRecordsFolder).filter { !$0.contains(".") }.compactMap { name in
+            let bytes = try? FileContent.read("\(paths.volumeRecordsFolder)/\(name)", atMost: 1 << 16)
+            return bytes.flatMap { try? VolumeRecord(try CBOR(canonical: $0)) }
+        }
+    }
+
+    package func record(of volume: String) -> VolumeRecord? {
+        all.first { !$0.isCopy && $0.volumes == [volume] }
+    }
+
+    /// The copies that hold any of these volumes, the newest first.
+    package func copies(of volumes: [String]) -> [VolumeRecord] {
+        all.filter { $0.isCopy && $0.volumes.contains(where: volumes.contains) }
+            .sorted { ($0.epoch, $0.time) > ($1.epoch, $1.time) }
+    }
+
+    package func write(_ record: VolumeRecord) throws {
+        try PrivateFolder.make(paths.volumeRecordsFolder, in: paths)
+        let draft = "\(file(record)).\(getpid())"
+        unlink(draft)
+        try KeyFiles.create(draft, record.item.encoded())
+        guard Durable.rename(draft, to: file(record)) else { throw DiskRoom.failure(file(record)) }
+    }
+
+    /// Changes the record of a volume, which several jobs may do at once.
+    package func update(_ volume: String, _ change: (inout VolumeRecord) -> Void) throws {
+        try PrivateFolder.make(paths.volumeRecordsFolder, in: paths)
+        let lock = open(paths.volumeRecordsFolder, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
+        defer { if lock >= 0 { close(lock) } }
+        flock(lock, LOCK_EX)
+        let former = record(of: volume)
+        var record = former ?? VolumeRecord(volumes: [volume], epoch: 0)
+        change(&record)
+        if record != former { try write(record) }
+    }
+
+    package func remove(_ record: VolumeRecord) { unlink(file(record)) }
+
+    /// The volume is gone, or has content that no order knows of.
+    package func forget(_ volume: String) {
+        unlink(paths.frozenMark(of: volume))
+        remove(VolumeRecord(volumes: [volume], epoch: 0))
+    }
+
+    private func file(_ record: VolumeRecord) -> String {
+        "\(paths.volumeRecordsFolder)/\(record.isCopy ? "copy" : "volume")-\(VolumeRecords.key(of: record.volumes))"
+    }
+
+    package static func key(of volumes: [String]) -> String {
+        SHA256.hash(Array(volumes.sorted().joined(separator: " ").utf8)).prefix(8).hex
+    }
+}
+
+extension VolumeRecord {
+    /// `42s`
+    package var age: String { Amount.span(seconds: max(0, WallClock.now() - Int(time / 1_000))) }
+}

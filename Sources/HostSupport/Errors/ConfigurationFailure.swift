@@ -1,0 +1,35 @@
+import Workloads
+
+/// One thing that is wrong with a config file.
+package struct ConfigurationProblem: Error, Hashable, Sendable {
+    /// Where it isn't the one that was named.
+    package let file: String?
+    /// From 1.
+    package let line: Int
+    package let error: ConfigurationError
+
+    package init(file: String? = nil, line: Int, _ error: ConfigurationError) {
+        self.file = file
+        self.line = line
+        self.error = error
+    }
+
+    package init(line: Int, _ what: String, fix: String) {
+        self.init(line: line, ConfigurationError(what, fix: fix))
+    }
+}
+
+/// All that is wrong with a config file, a line each: `FILE:LINE: what, with the value; the fix`.
+package struct ConfigurationFailure: Error, Sendable, CustomStringConvertible {
+    package let file: String
+    package let problems: [ConfigurationProblem]
+
+    package init(file: String, problems: [ConfigurationProblem]) {
+        self.file = file
+        self.problems = problems
+    }
+
+    package var description: String {
+        problems.map { Table.visible("\($0.file ?? file):\($0.line): \($0.error)") }.joined(separator: "\n")
+    }
+}

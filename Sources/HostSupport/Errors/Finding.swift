@@ -1,0 +1,34 @@
+/// One line of `mesh check`.
+package struct Finding: Equatable {
+    package enum State: String {
+        case ok
+        /// Something works less well, or not for everybody.
+        case note
+        /// mesh-launch can't work, or an instance is about to fail.
+        case bad
+    }
+
+    package let subject: String
+    package let state: State
+    package let text: String
+    /// What to do; empty where nothing is to be done.
+    package let fix: String
+
+    package static func ok(_ subject: String, _ text: String) -> Finding {
+        Finding(subject: subject, state: .ok, text: text, fix: "")
+    }
+
+    package static func note(_ subject: String, _ text: String, fix: String) -> Finding {
+        Finding(subject: subject, state: .note, text: text, fix: fix)
+    }
+
+    package static func bad(_ subject: String, _ text: String, fix: String) -> Finding {
+        Finding(subject: subject, state: .bad, text: text, fix: fix)
+    }
+
+    package var json: JSON {
+        .object([
+            "subject": .text(subject), "state": .text(state.rawValue), "text": .text(text), "fix": .text(fix),
+        ])
+    }
+}

@@ -1,0 +1,62 @@
+import CLinuxShims
+import Glibc
+
+/// A file of a snapshot, closed with its last use.
+package final class CopiedFile {
+    private let path: String
+    package let descriptor: Int32
+
+    package init(_ path: String, _ flags: Int32) throws {
+        (self.path, descriptor) = (path, open(path, flags | O_CLOEXEC, 0o600))
+        guard descriptor >= 0 else { throw DiskRoom.failure(path) }
+    }
+
+    private init(descriptor: Int32, path: String) { (self.descriptor, self.path) = (descriptor, path) }
+
+    deinit { if descriptor >= 0 { close(descriptor) } }
+
+    /// A file or folder in this folder, for reading. No link is followed, and no device opened.
+    package func child(_ name: [UInt8]) -> CopiedFile? {
+        var status = stat()
+        guard fstatat(descriptor, name.terminated, &status, AT_SYMLINK_NOFOLLOW) == 0,
+            [S_IFREG, S_IFDIR].contains(status.st_mode & S_IFMT)
+        else { return nil }
+        let file = openat(
+            descriptor, name.terminated, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC)
+        return file < 0 ? nil : CopiedFile(descriptor: file, path: path)
+    }
+
+    package func child(_ name: String) -> CopiedFile? { child(Array(name.utf8)) }
+
+    /// Its first bytes, or all that it has.
+    package func head(_ count: Int) -> [UInt8] {
+        (try? FileContent.read(descriptor, named: path, atMost: count)) ?? []
+    }
+
+    package func resize(_ size: Int) throws {
+        guard ftruncate(descriptor, size) == 0 else { throw DiskRoom.failure(path) }
+    }
+
+    /// Takes the room for a later write, and changes neither content nor size.
+    package func reserve(_ count: Int, at offset: Int) throws {
+        guard mesh_reserve(descriptor, offset, count) == 0 else { throw DiskRoom.failure(path) }
+    }
+
+    package func write(_ bytes: [UInt8], at offset: Int) throws {
+        // A short write says nothing of its reason.
+        errno = ENOSPC
+        guard pwrite(descriptor, bytes, bytes.count, offset) == bytes.count else {
+            throw DiskRoom.failure(path)
+        }
+    }
+
+    package func read(_ count: Int, at offset: Int) throws -> [UInt8] {
+        let bytes = [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
+            filled = max(0, pread(descriptor, buffer.baseAddress, count, offset))
+        }
+        guard bytes.count == count else {
+            throw Complaint("\(path) can't be read whole", fix: "check its disk")
+        }
+        return bytes
+    }
+}

@@ -1,0 +1,62 @@
+import Glibc
+import SystemIO
+
+/// Whole files, read in one go and never beyond a limit.
+package enum FileContent {
+    package static func read(_ path: String, atMost limit: Int) throws(Complaint) -> [UInt8] {
+        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else {
+            throw Complaint(
+                "\(path) can't be read: \(errorText(errno))", fix: "check its name and permissions",
+                exitCode: 2)
+        }
+        defer { close(descriptor) }
+        return try read(descriptor, named: path, atMost: limit)
+    }
+
+    package static func standardInput(atMost limit: Int) throws(Complaint) -> [UInt8] {
+        try read(STDIN_FILENO, named: "standard input", atMost: limit)
+    }
+
+    /// Up to `limit` bytes, or all there are.
+    package static func read(_ descriptor: Int32, named name: String, atMost limit: Int) throws(Complaint)
+        -> [UInt8]
+    {
+        guard let content = FileBytes.read(descriptor, upTo: limit) else {
+            throw Complaint(
+                "\(name) can't be read: \(errorText(errno))", fix: "give a plain file", exitCode: 2)
+        }
+        return content
+    }
+
+    package static func write(_ bytes: [UInt8], to path: String) throws(Complaint) {
+        let file = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
+        defer { if file >= 0 { close(file) } }
+        guard file >= 0, writeAll(file, bytes) else {
+            throw Complaint("\(path) can't be written: \(errorText(errno))", fix: "check its directory")
+        }
+    }
+}
+
+package enum StandardOutput {
+    package static func write(_ bytes: [UInt8]) throws(Complaint) {
+        guard writeAll(STDOUT_FILENO, bytes) else {
+            throw Complaint(
+                "standard output can't be written: \(errorText(errno))", fix: "check where it leads")
+        }
+    }
+}
+
+package enum StandardError {
+    /// A failure to complain is nobody's to hear.
+    package static func write(_ text: String) {
+        _ = writeAll(STDERR_FILENO, Array(SecretSources.masked(text).utf8))
+    }
+}
+
+/// False with errno where not everything could be written.
+package func writeAll(_ descriptor: Int32, _ bytes: [UInt8]) -> Bool {
+    FileBytes.write(bytes, to: descriptor)
+}
+
+package func errorText(_ code: Int32) -> String { String(cString: strerror(code)) }

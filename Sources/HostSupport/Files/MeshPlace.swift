@@ -1,0 +1,82 @@
+// Which mesh the command speaks of: the caller's own, or the one whose folders are named.
+
+import Glibc
+import SystemIO
+import Workloads
+
+extension MeshPaths {
+    /// The folders of the user who runs this process.
+    package static func current() -> MeshPaths {
+        let userID = geteuid()
+        var paths = MeshPaths(
+            userID: userID, home: home(of: userID), environment: variable,
+            isUsable: { isPrivateFolder($0, of: userID) })
+        paths.findDomain()
+        return paths
+    }
+
+    /// The host's, where these folders lead to the node of all users.
+    mutating func findDomain() {
+        if SharedFolder.isReached(MeshPaths.systemNodeFolder, by: nodeFolder) {
+            domain = MeshPaths.systemDomain
+        }
+    }
+
+    private static func variable(_ name: String) -> String? {
+        getenv(name).map { String(cString: $0) }.flatMap { $0.isEmpty ? nil : $0 }
+    }
+
+    /// $HOME where it is the user's own, else what the user database says.
+    private static func home(of userID: UInt32) -> String? {
+        if let home = variable("HOME"), FileStatus(home)?.owner == userID { return home }
+        guard let entry = getpwuid(userID), let folder = entry.pointee.pw_dir else { return nil }
+        let home = String(cString: folder)
+        return FileStatus(home)?.owner == userID ? home : nil
+    }
+
+    /// Whether a folder exists, belongs to the user, and is nobody else's to write.
+    package static func isPrivateFolder(_ path: String, of userID: UInt32) -> Bool {
+        guard let status = FileStatus(path, followsLink: false) else { return false }
+        return status.isFolder && status.owner == userID && status.permissions & 0o022 == 0
+    }
+}
+
+/// What stat(2) says of a path.
+package struct FileStatus {
+    package let owner: UInt32
+    package let size: Int
+    package let modified: Int
+    private let mode: mode_t
+
+    /// Nil where it can't be asked for, mostly because there is no such path.
+    package init?(_ path: String, followsLink: Bool = true) {
+        var status = stat()
+        guard (followsLink ? stat(path, &status) : lstat(path, &status)) == 0 else { return nil }
+        owner = status.st_uid
+        size = Int(status.st_size)
+        modified = Int(status.st_mtim.tv_sec)
+        mode = status.st_mode
+    }
+
+    package var permissions: UInt32 { mode & 0o7777 }
+    package var isFolder: Bool { mode & S_IFMT == S_IFDIR }
+    package var isLink: Bool { mode & S_IFMT == S_IFLNK }
+    package var isCharacterDevice: Bool { mode & S_IFMT == S_IFCHR }
+}
+
+/// The names in a folder, sorted; empty where it can't be read.
+package func entries(of folder: String) -> [String] { FileBytes.names(in: folder) }
+
+/// As the kernel has it; empty where it has none.
+package func ownHostName() -> String {
+    var name = [UInt8](repeating: 0, count: 256)
+    guard gethostname(&name, name.count - 1) == 0 else { return "" }
+    return String(decoding: name.prefix { $0 != 0 }, as: UTF8.self)
+}
+
+package enum MeshPlace {
+    /// Whether this process runs behind a sidecar: its resolver is the mesh's.
+    package static var isInsideWorkload: Bool {
+        WorkloadResolver.isNamed(in: (try? FileContent.read("/etc/resolv.conf", atMost: 1 << 16)) ?? [])
+    }
+}

@@ -1,0 +1,109 @@
+// Runs the commands that print secrets, each once, and keeps their values out of this process's messages.
+//
+// A secret comes through a pipe, so it is never an argument. The command keeps the terminal, on which it may ask for a passphrase.
+
+import Applications
+import CLinuxShims
+import Glibc
+import Synchronization
+import SystemIO
+
+package enum SecretSources {
+    package static let bytesMaximum = 1 << 20
+    /// Shorter values, such as ports and `true`, would hide half of a message.
+    private static let hiddenBytesMinimum = 6
+
+    private static let outputs = Mutex<[SecretCommand: [UInt8]]>([:])
+    private static let hidden = Mutex<Set<String>>([])
+
+    /// Nil where it hasn't run.
+    package static func known(_ command: SecretCommand) -> [UInt8]? { outputs.withLock { $0[command] } }
+
+    package static func output(of command: SecretCommand) throws(Complaint) -> [UInt8] {
+        if let known = known(command) { return known }
+        let (status, output) = try run(command)
+        let fix = "run it by hand, and see docs/SECRETS.md"
+        let problem: String? =
+            if output.count > bytesMaximum {
+                "has printed more than \(bytesMaximum) bytes"
+            } else if status & 0x7F != 0 { "was ended by signal \(status & 0x7F)" } else if status != 0 {
+                "has failed with exit code \(status >> 8)"
+            } else if output.isEmpty { "has printed nothing" } else { nil }
+        if let problem {
+            throw Complaint("\(command.subject): \(command.words[0]) \(problem)", fix: fix, exitCode: 2)
+        }
+        outputs.withLock { $0[command] = output }
+        return output
+    }
+
+    private static func run(_ command: SecretCommand) throws(Complaint) -> (status: Int32, output: [UInt8]) {
+        let (program, search) = (command.words[0], getenv("PATH").map { String(cString: $0) } ?? "")
+        guard ProgramSearch.find(program, folder: command.folder, searchPath: search) != nil else {
+            throw Complaint(
+                "\(command.subject) needs the program \(program), which isn't here",
+                fix: "install it on this machine alone (docs/SECRETS.md)", exitCode: 2)
+        }
+        var ends: [Int32] = [-1, -1]
+        guard pipe(&ends) == 0 else {
+            throw Complaint("no pipe can be made: \(errorText(errno))", fix: "try again")
+        }
+        for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
+        let words = ["/bin/sh", "-c", "cd \"$0\" && exec \"$@\"", command.folder] + command.words
+        let process = ProgramStart(words, descriptors: [.copy(ends[1], to: STDOUT_FILENO)]).run()
+        let code = errno
+        close(ends[1])
+        let output = FileBytes.read(ends[0], upTo: bytesMaximum + 1)
+        close(ends[0])
+        guard let process else {
+            throw Complaint("/bin/sh can't be started: \(errorText(code))", fix: "try again")
+        }
+        return (ProgramStart.wait(for: process), output ?? [])
+    }
+
+    // MARK: Keeping them in
+
+    package static func hide(_ value: String) {
+        guard value.utf8.count >= hiddenBytesMinimum else { return }
+        // Messages quote the beginning of a long value.
+        hidden.withLock { $0.formUnion([value, String(value.prefix(80))]) }
+    }
+
+    /// Of `NAME=value`, `name: value`, `- value`, or a line of a longer text.
+    package static func hide(valueIn line: Substring) {
+        var value = line.hasPrefix("- ") ? line.dropFirst(2) : line
+        let joints = ["=", ": "].compactMap { value.firstRange(of: $0) }
+        if let joint = joints.min(by: { $0.lowerBound < $1.lowerBound }) {
+            value = value[joint.upperBound...]
+        }
+        while let first = value.first, "\"' ".contains(first) { value.removeFirst() }
+        while let last = value.last, "\"', ".contains(last) { value.removeLast() }
+        hide(String(value))
+    }
+
+    /// The text without the values that were decrypted, and without parts of them in quotes.
+    package static func masked(_ text: String) -> String {
+        let values = hidden.withLock { $0 }.sorted { $0.utf8.count > $1.utf8.count }
+        guard !values.isEmpty else { return text }
+        var parts = values.reduce(text) { $0.replacing($1, with: Redaction.mark) }
+            .split(separator: "\"", omittingEmptySubsequences: false)
+        for index in parts.indices.dropFirst().dropLast()
+        where parts[index].count > 2 && values.contains(where: { $0.contains(parts[index]) }) {
+            parts[index] = Redaction.mark[...]
+        }
+        return parts.joined(separator: "\"")
+    }
+
+    /// This process's variables for one that outlives it: without those that unlock a store of secrets.
+    package static var lastingVariables: [String] {
+        let keys = [
+            "SOPS_AGE_KEY=", "OP_SESSION_", "OP_SERVICE_ACCOUNT_TOKEN=", "BW_SESSION=", "VAULT_TOKEN=",
+        ]
+        var variables: [String] = []
+        var next = mesh_environment()
+        while let entry = next?.pointee {
+            variables.append(String(cString: entry))
+            next = next?.successor()
+        }
+        return variables.filter { variable in !keys.contains(where: variable.hasPrefix) }
+    }
+}

@@ -1,0 +1,17 @@
+import Glibc
+
+/// Errors for a file that could not be written.
+package enum WriteFailure {
+    package static func full(_ title: String) -> Complaint {
+        Complaint(
+            "the disk is full, and \(title) isn't whole",
+            fix: "make room: mesh image prune removes unused images, and mesh image remove NAME others")
+    }
+
+    /// By errno.
+    package static func unwritable(_ path: String) -> Complaint {
+        errno == ENOSPC || errno == EDQUOT
+            ? full(path)
+            : Complaint("\(path) can't be written: \(errorText(errno))", fix: "check its directory")
+    }
+}

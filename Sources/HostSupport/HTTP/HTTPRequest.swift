@@ -1,0 +1,58 @@
+// The head of a request of HTTP/1. Pure.
+
+package struct HTTPRequest: Equatable {
+    /// A browser sends the cookies of all programs on loopback along.
+    static let bytesMaximum = 64 << 10
+
+    package let method: String
+    /// The parts between slashes, decoded.
+    package let path: [String]
+    package private(set) var query: [String: String] = [:]
+    /// By their names in lower case.
+    package private(set) var headers: [String: String] = [:]
+
+    package var isReading: Bool { method == "GET" || method == "HEAD" }
+
+    /// - Parameter head: all lines before the empty one.
+    init?(parsing head: [UInt8]) {
+        let lines = head.split { $0 == UInt8(ascii: "\r") || $0 == UInt8(ascii: "\n") }
+        let words = lines.first?.split(separator: UInt8(ascii: " ")) ?? []
+        guard words.count == 3, words[1].first == UInt8(ascii: "/"), words[2].starts(with: "HTTP/1.".utf8)
+        else { return nil }
+        method = String(decoding: words[0], as: UTF8.self)
+        let (place, parameters) = HTTPRequest.halves(words[1], at: "?")
+        path = place.split(separator: UInt8(ascii: "/")).map(HTTPRequest.decoded)
+        for parameter in parameters.split(separator: UInt8(ascii: "&")) {
+            let spaced = parameter.map { $0 == UInt8(ascii: "+") ? UInt8(ascii: " ") : $0 }
+            let (name, value) = HTTPRequest.halves(spaced[...], at: "=")
+            query[HTTPRequest.decoded(name)] = HTTPRequest.decoded(value)
+        }
+        for line in lines.dropFirst() {
+            let (name, value) = HTTPRequest.halves(line, at: ":")
+            headers[String(decoding: name, as: UTF8.self).lowercased()] = String(
+                decoding: value.drop { $0 == UInt8(ascii: " ") }, as: UTF8.self)
+        }
+    }
+
+    private static func halves(
+        _ bytes: ArraySlice<UInt8>, at joint: Unicode.Scalar
+    ) -> (ArraySlice<UInt8>, ArraySlice<UInt8>) {
+        guard let index = bytes.firstIndex(of: UInt8(ascii: joint)) else { return (bytes, []) }
+        return (bytes[..<index], bytes[(index + 1)...])
+    }
+
+    /// A percent sign without two digits stands for itself.
+    private static func decoded(_ bytes: ArraySlice<UInt8>) -> String {
+        var (rest, plain) = (bytes, [UInt8]())
+        while let byte = rest.popFirst() {
+            let digits = rest.prefix(2).compactMap { Character(Unicode.Scalar($0)).hexDigitValue }
+            if byte == UInt8(ascii: "%"), digits.count == 2 {
+                plain.append(UInt8(digits[0] << 4 | digits[1]))
+                rest.removeFirst(2)
+            } else {
+                plain.append(byte)
+            }
+        }
+        return String(decoding: plain, as: UTF8.self)
+    }
+}

@@ -1,0 +1,74 @@
+// An answer of HTTP/1.1, after which the connection is closed: whole, or as a stream.
+
+import Glibc
+
+package struct HTTPResponse: Equatable {
+    package enum Status: String {
+        case ok = "200 OK"
+        case seeOther = "303 See Other"
+        case badRequest = "400 Bad Request"
+        case forbidden = "403 Forbidden"
+        case notFound = "404 Not Found"
+        case notAllowed = "405 Method Not Allowed"
+        case unavailable = "503 Service Unavailable"
+    }
+
+    var status: HTTPResponse.Status
+    package var type: String
+    package var body: [UInt8]
+    /// Further lines: `Name: value`.
+    package var headers: [String]
+
+    package init(
+        status: HTTPResponse.Status = Status.ok, type: String, body: [UInt8] = [], headers: [String] = []
+    ) {
+        self.status = status
+        self.type = type
+        self.body = body
+        self.headers = headers
+    }
+
+    /// One line.
+    package static func text(_ status: Status, _ line: String) -> HTTPResponse {
+        HTTPResponse(status: status, type: "text/plain; charset=utf-8", body: Array("\(line)\n".utf8))
+    }
+
+    package static func json(_ value: JSON, _ status: Status = .ok) -> HTTPResponse {
+        HTTPResponse(status: status, type: "application/json", body: Array("\(value)\n".utf8))
+    }
+
+    func head(isStream: Bool) -> [UInt8] {
+        let length = isStream ? "Transfer-Encoding: chunked" : "Content-Length: \(body.count)"
+        let lines = ["HTTP/1.1 \(status.rawValue)", "Content-Type: \(type)", length, "Connection: close"]
+        return Array(((lines + headers).joined(separator: "\r\n") + "\r\n\r\n").utf8)
+    }
+}
+
+/// The body of an answer whose length isn't known beforehand.
+package struct HTTPStream {
+    let connection: Int32
+
+    /// Sends the head; nil where the client has gone.
+    package init?(_ response: HTTPResponse, to connection: Int32) {
+        guard writeAll(connection, response.head(isStream: true)) else { return nil }
+        self.connection = connection
+    }
+
+    /// False where the client has gone.
+    package func send(_ bytes: [UInt8]) -> Bool {
+        bytes.isEmpty
+            || writeAll(connection, Array("\(String(bytes.count, radix: 16))\r\n".utf8) + bytes + "\r\n".utf8)
+    }
+
+    package func end() { _ = writeAll(connection, Array("0\r\n\r\n".utf8)) }
+
+    /// Waits until the time is over or a descriptor can be read; false as soon as the client has gone.
+    package func wait(milliseconds: Int32 = -1, for source: Int32 = -1) -> Bool {
+        var polled = [
+            pollfd(fd: connection, events: 0, revents: 0),
+            pollfd(fd: source, events: Int16(POLLIN), revents: 0),
+        ]
+        poll(&polled, 2, milliseconds)
+        return polled[0].revents == 0
+    }
+}

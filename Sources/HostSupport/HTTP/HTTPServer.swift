@@ -1,0 +1,95 @@
+// The command's one HTTP server: for images, metrics, the page and the Docker API.
+//
+// Theory of operation
+//
+//   Each connection has a process of its own, which answers one request and ends. So a slow client, a long stream or a crash
+//   holds up nobody else, and the memory of an answer is given back with it. These processes end with the server.
+
+import CLinuxShims
+import Glibc
+
+package struct HTTPServer {
+    package let listener: Int32
+    package var connectionsMaximum: Int
+    /// Whether a connection beyond the maximum is refused at once. Otherwise it waits for its turn.
+    package var refusesWhenFull: Bool
+    /// The server ends once it has had no connection for so long; nil for never.
+    package var idleSeconds: Int?
+
+    package init(
+        listener: Int32, connectionsMaximum: Int = 32, refusesWhenFull: Bool = false, idleSeconds: Int? = nil
+    ) {
+        self.listener = listener
+        self.connectionsMaximum = connectionsMaximum
+        self.refusesWhenFull = refusesWhenFull
+        self.idleSeconds = idleSeconds
+    }
+
+    /// How long a client may take for its request.
+    private static let timeoutSeconds: UInt32 = 5
+    /// Processes that only refuse.
+    private static let refusalsMaximum = 8
+
+    /// - Parameter respond: returns nil where it has written to the connection itself.
+    package func serveRequests(_ respond: (HTTPRequest, Int32) -> HTTPResponse?) -> Never {
+        serve { connection in HTTPServer.answer(connection) { respond($0, connection) } }
+    }
+
+    /// - Parameter answer: runs in the connection's own process.
+    package func serve(_ answer: (Int32) -> Void) -> Never {
+        let server = getpid()
+        let limit = connectionsMaximum + (refusesWhenFull ? HTTPServer.refusalsMaximum : 0)
+        var children = 0
+        while true {
+            var polled = pollfd(fd: listener, events: Int16(POLLIN), revents: 0)
+            let count = poll(&polled, 1, children > 0 ? 1_000 : idleSeconds.map { Int32($0 * 1_000) } ?? -1)
+            if count == 0, children == 0 { exit(0) }
+            // One that is over makes room; where all is taken, the next one waits for that.
+            while children > 0, waitpid(-1, nil, children < limit ? WNOHANG : 0) > 0 { children -= 1 }
+            guard count > 0 else { continue }
+            let connection = accept(listener, nil, nil)
+            guard connection >= 0 else {
+                if errno == EMFILE || errno == ENFILE { usleep(10_000) }
+                continue
+            }
+            _ = fcntl(connection, F_SETFD, FD_CLOEXEC)
+            let child = mesh_fork()
+            if child == 0 {
+                close(listener)
+                mesh_set_parent_death_signal(SIGTERM)
+                guard getppid() == server else { _exit(0) }
+                if children < connectionsMaximum { answer(connection) } else { refuse(connection) }
+                _exit(0)
+            }
+            if child > 0 { children += 1 }
+            close(connection)
+        }
+    }
+
+    private func refuse(_ connection: Int32) {
+        HTTPServer.answer(connection) { _ in
+            .text(.unavailable, "\(connectionsMaximum) connections are open, which is the limit; close one")
+        }
+    }
+
+    private static func answer(_ connection: Int32, _ respond: (HTTPRequest) -> HTTPResponse?) {
+        signal(SIGALRM, SIG_DFL)
+        signal(SIGPIPE, SIG_IGN)
+        alarm(timeoutSeconds)
+        let head = HTTPHead.read(connection, atMost: HTTPRequest.bytesMaximum)
+        alarm(0)
+        var patience = timeval(tv_sec: 30, tv_usec: 0)
+        setsockopt(connection, SOL_SOCKET, SO_SNDTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
+        let request = head.flatMap { HTTPRequest(parsing: $0.lines) }
+        let response =
+            request.map(respond) ?? .text(.badRequest, "this is not HTTP/1, or its head has more than 64 KiB")
+        if let response, writeAll(connection, response.head(isStream: false)), request?.method != "HEAD" {
+            _ = writeAll(connection, response.body)
+        }
+        // A body that is left unread would reset the connection, and the answer with it.
+        shutdown(connection, Int32(SHUT_WR))
+        alarm(1)
+        var rest = [UInt8](repeating: 0, count: 16_384)
+        while recv(connection, &rest, rest.count, 0) > 0 {}
+    }
+}

@@ -1,0 +1,49 @@
+// Programs that may read and write files of every owner that the workloads of images have.
+
+import Glibc
+
+package enum InsideRun {
+    package static func run(
+        _ words: [String], through pipe: ToolRun.Pipe? = nil, hasStalled: (() -> Bool)? = nil
+    )
+        throws(Complaint) -> ToolRun
+    {
+        guard let launcher = ProgramSearch.own("mesh-launch") else {
+            throw Complaint(
+                "mesh-launch is neither beside mesh nor on the PATH", fix: "install all of mesh together")
+        }
+        return try ToolRun.run([launcher, "--inside-ids"] + words, through: pipe, hasStalled: hasStalled)
+    }
+
+    /// Runs a shell's script that unpacks what somebody else may have packed, an image or a volume: whatever lies in it,
+    /// nothing but `folder` can be written.
+    ///
+    /// - Parameters:
+    ///   - folder: one of mesh's own, which nobody else may enter (`PrivateFolder`).
+    ///   - words: the script's arguments, from `$1` on.
+    package static func unpack(
+        _ script: String, _ words: [String], into folder: String, makesDevices: Bool = false
+    ) throws(Complaint) -> ToolRun {
+        try run(
+            (makesDevices ? [] : ["--no-devices"]) + ["--only", folder, "sh", "-c", script, "sh"] + words)
+    }
+
+    /// Whether the files of these tar archives need more than the disk has free. The tools remove their half-done work, so
+    /// the disk isn't full any more when they have failed.
+    package static func lacksRoom(for archives: [String], at folder: String) -> Bool {
+        var disk = statvfs()
+        guard statvfs(folder, &disk) == 0 else { return false }
+        let free = Int(disk.f_bavail) * Int(disk.f_frsize)
+        let script = """
+            limit=$1; shift
+            for file; do tar --extract --to-stdout --force-local --file "$file"; done | head -c "$limit" | wc -c
+            for file; do tar --list --force-local --file "$file"; done | head -n "$limit" | wc -l
+            """
+        let output = (try? run(["sh", "-c", script, "sh", "\(free + 1)"] + archives))?.output ?? []
+        let counts = String(decoding: output, as: UTF8.self).split(separator: "\n").compactMap { Int($0) }
+        guard counts.count == 2 else { return false }
+        // Each file may waste a block. Some file systems don't count their inodes.
+        return counts[0] + counts[1] * Int(disk.f_frsize) > free
+            || disk.f_files > 0 && counts[1] > disk.f_favail
+    }
+}

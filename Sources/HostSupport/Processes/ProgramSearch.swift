@@ -1,0 +1,46 @@
+// Where programs lie: mesh's own, and those that a workload names.
+
+import Glibc
+
+package enum ProgramSearch {
+    /// Of this executable, also once another has taken its place.
+    package static var ownFolder: String { folder(ofLink: "/proc/self/exe") ?? "/usr/local/bin" }
+
+    /// The folder of the file to which a link leads.
+    package static func folder(ofLink link: String) -> String? {
+        var buffer = [UInt8](repeating: 0, count: Int(PATH_MAX))
+        let count = readlink(link, &buffer, buffer.count)
+        let path = String(decoding: buffer[..<max(0, count)], as: UTF8.self)
+        return path.lastIndex(of: "/").map { String(path[..<$0]) }
+    }
+
+    /// One of mesh's own programs: beside this one, else on the PATH.
+    package static func own(_ name: String) -> String? {
+        let near = ownFolder + "/" + name
+        if isProgram(near) { return near }
+        return find(name, folder: "/", searchPath: getenv("PATH").map { String(cString: $0) } ?? "")
+    }
+
+    /// What execvp(3) would run in that folder; nil where there is nothing.
+    package static func find(_ name: String, folder: String, searchPath: String) -> String? {
+        func whole(_ path: String) -> String { path.hasPrefix("/") ? path : "\(folder)/\(path)" }
+        if name.contains("/") { return isProgram(whole(name)) ? whole(name) : nil }
+        let list = searchPath.isEmpty ? "/usr/local/bin:/usr/bin:/bin" : searchPath
+        return list.split(separator: ":", omittingEmptySubsequences: false)
+            .map { whole(($0.isEmpty ? "." : $0) + "/" + name) }.first(where: isProgram)
+    }
+
+    private static func isProgram(_ path: String) -> Bool {
+        guard let status = FileStatus(path), !status.isFolder else { return false }
+        return access(path, X_OK) == 0
+    }
+
+    package static var hasCurl: Bool { ProgramSearch.find("curl", folder: "/", searchPath: "") != nil }
+
+    package static func installed(_ name: String = "mesh") throws(Complaint) -> String {
+        guard let program = ProgramSearch.own(name) else {
+            throw Complaint("\(name) isn't installed", fix: "install all of mesh together")
+        }
+        return program
+    }
+}

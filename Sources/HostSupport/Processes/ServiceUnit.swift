@@ -1,0 +1,41 @@
+import Glibc
+import SystemIO
+
+/// One of mesh's systemd units, as it is for whoever asks: root's is the system's, anybody else's their own.
+package struct ServiceUnit {
+    package let name: String
+    package let isRoot = geteuid() == 0
+    package let user: String
+    package let home: String
+
+    package init(_ name: String) {
+        self.name = name
+        let entry = getpwuid(geteuid())
+        user = entry.map { String(cString: $0.pointee.pw_name) } ?? "\(geteuid())"
+        home = entry.map { String(cString: $0.pointee.pw_dir) } ?? "/"
+    }
+
+    package var isInstalled: Bool {
+        let kind = isRoot ? "system" : "user"
+        return ["/etc", "/usr/local/lib", "/usr/lib", "/lib"].contains {
+            access("\($0)/systemd/\(kind)/\(name)", F_OK) == 0
+        }
+    }
+
+    /// The user's units go on without a login.
+    package var lingers: Bool { access("/var/lib/systemd/linger/\(user)", F_OK) == 0 }
+
+    /// Whether systemctl has done it.
+    package func control(_ words: [String]) -> Bool {
+        let searchPath = getenv("PATH").map { String(cString: $0) } ?? ""
+        guard let program = ProgramSearch.find("systemctl", folder: "/", searchPath: searchPath) else {
+            return false
+        }
+        return runProgram([program] + (isRoot ? [] : ["--user"]) + words) == 0
+    }
+}
+
+/// Runs a program to its end, with this one's streams. Its wait status; -1 where it can't be started, with errno.
+func runProgram(_ words: [String]) -> Int32 {
+    ProgramStart(words).run().map(ProgramStart.wait) ?? -1
+}

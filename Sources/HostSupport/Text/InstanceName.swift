@@ -1,0 +1,39 @@
+import Identity
+import Workloads
+
+/// A name as `mesh ps` prints it: `shop/web` for a workload and its first instance, `shop/web.2` for the second.
+package struct InstanceName {
+    /// Without the number.
+    package let workload: String
+    /// From 0 on; nil where none is given.
+    package let number: UInt32?
+
+    package init(_ text: String) {
+        guard let dot = text.lastIndex(of: "."), dot > text.startIndex,
+            case let digits = text[text.index(after: dot)...], let count = UInt32(digits), count > 0,
+            digits == "\(count)"
+        else {
+            (workload, number) = (text, nil)
+            return
+        }
+        (workload, number) = (String(text[..<dot]), count - 1)
+    }
+}
+
+extension WorkloadName {
+    /// A name as an operator writes it: NAME, in the namespace `default`, or NAMESPACE/NAME. An instance stands for its
+    /// workload.
+    package init(argument text: String) throws(Complaint) {
+        let parts = InstanceName(text).workload.split(separator: "/", omittingEmptySubsequences: false).map {
+            MeshNames.dashed(String($0))
+        }
+        guard parts.count <= 2,
+            let name = try? WorkloadName(
+                namespace: parts.count == 2 ? parts[0] : "default", name: parts[parts.count - 1])
+        else {
+            throw Complaint(
+                "\"\(text)\" is not a workload's name", fix: "write NAME or NAMESPACE/NAME", exitCode: 64)
+        }
+        self = name
+    }
+}

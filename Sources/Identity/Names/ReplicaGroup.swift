@@ -1,0 +1,15 @@
+/// What keeps the replicas of one state apart from those of another.
+package enum ReplicaGroup {
+    /// Under `eventual` any number of replicas of an identity is a group, so that its id follows from the
+    /// identity: 16 bytes of BLAKE2b, keyed with the domain's id.
+    package static func eventual(of workload: WorkloadName, in domain: TrustDomainID) -> [UInt8] {
+        BLAKE2b.hash(
+            Array("mesh/1 state \(workload.description)".utf8), key: domain.bytes, count: 16)
+    }
+
+    /// What the files of a strong state's replicas bear, so that neither kind takes the other's for its own.
+    package static func strong(of workload: WorkloadName, in domain: TrustDomainID) -> [UInt8] {
+        BLAKE2b.hash(
+            Array("mesh/1 strong state \(workload.description)".utf8), key: domain.bytes, count: 16)
+    }
+}

@@ -1,0 +1,70 @@
+// Keeps skopeo away from the blobs that all images share.
+//
+// skopeo truncates a manifest and writes it in place. In the shared directory, another pull could read it meanwhile, and a kill or a
+// full disk would damage an image that is here already. So each copy has its own directory, with links to the known layers.
+
+import Glibc
+import HostSupport
+import SystemIO
+import Workloads
+
+struct BlobStaging {
+    let layout: String
+    let paths: MeshPaths
+
+    private var own: String { layout + "/blobs/sha256" }
+    private var shared: String { paths.imageBlobsFolder + "/sha256" }
+
+    /// Runs `copy`, and moves its blobs to the shared directory. Layers are kept after a failure too, for the next attempt.
+    func receive(_ copy: () throws(Complaint) -> Void) throws(Complaint) {
+        for folder in [shared, layout + "/blobs", own] where mkdir(folder, 0o755) < 0 && errno != EEXIST {
+            throw WriteFailure.unwritable(folder)
+        }
+        keepDownloadedLayers()
+        for name in layers(in: shared) where symlink("../../../../blobs/sha256/\(name)", "\(own)/\(name)") < 0
+        {
+            throw WriteFailure.unwritable(own)
+        }
+        do {
+            try copy()
+        } catch {
+            keepDownloadedLayers()
+            throw error
+        }
+        for name in entries(of: own) {
+            let path = "\(own)/\(name)"
+            let isKnown = FileStatus(path, followsLink: false)?.isLink == true
+            guard isKnown || Durable.sync(path) && rename(path, "\(shared)/\(name)") == 0 else {
+                throw WriteFailure.unwritable(shared)
+            }
+            // Also after rename(2), which leaves both names if another pull has linked this file there.
+            unlink(path)
+        }
+        guard rmdir(own) == 0, rmdir(layout + "/blobs") == 0 else { throw WriteFailure.unwritable(layout) }
+        try linkShared()
+    }
+
+    func linkShared() throws(Complaint) {
+        guard symlink("../../blobs", layout + "/blobs") == 0 else { throw WriteFailure.unwritable(layout) }
+    }
+
+    /// Also those of copies that were killed, or still run. A layer gets its name only when it is whole.
+    private func keepDownloadedLayers() {
+        // Names with a dot are unpacked trees and converted layouts.
+        for copy in entries(of: paths.comingImagesFolder) where !copy.contains(".") {
+            let folder = "\(paths.comingImagesFolder)/\(copy)/blobs/sha256"
+            for name in layers(in: folder) { link("\(folder)/\(name)", "\(shared)/\(name)") }
+        }
+    }
+
+    /// The files that can't be a manifest, whole or damaged.
+    private func layers(in folder: String) -> [String] {
+        entries(of: folder).filter { name in
+            let file = open("\(folder)/\(name)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
+            guard file >= 0 else { return false }
+            defer { close(file) }
+            var first: UInt8 = 0
+            return read(file, &first, 1) == 1 && !"{ \t\r\n\0".utf8.contains(first)
+        }
+    }
+}

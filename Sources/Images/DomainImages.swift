@@ -1,0 +1,229 @@
+// Images that another host of the domain has: so that one which takes work over needs no registry, and an image that never was
+// in one runs everywhere.
+//
+// Theory of operation
+//
+//   Each host that takes part has a workload `mesh/images-HOST` (BlobServer). Whoever wants an image knows its digest from the
+//   order that an operator has signed, so that no host can pass another image off as it; each piece is called by its hash, and
+//   kept once that is right. They come through a relay behind a sidecar (`mesh forward` has the same), by a socket that only
+//   this user can open. A piece that broke off goes on where it ended, at whichever host.
+
+import CLinuxShims
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package struct DomainImages {
+    let digest: String
+    private let paths: MeshPaths
+    private let hosts: [String]
+
+    /// Nil where this host is in no domain of several, or no other one is up.
+    package init?(_ digest: String, _ paths: MeshPaths) {
+        guard ImageName.isDigest(digest),
+            let runner = try? RunnerClient(paths), case .hosts(let known)? = try? runner.ask(.hosts)
+        else { return nil }
+        let own = ImageHost.ownName(paths)
+        hosts = known.filter(\.isAlive).compactMap { try? HostStatus(canonical: $0.hostStatus).host }.filter {
+            $0 != own
+        }
+        guard !hosts.isEmpty else { return nil }
+        self.digest = digest
+        self.paths = paths
+    }
+
+    /// Brings it into an OCI layout, by the tag `image`.
+    func copy(_ title: String, into layout: String) throws(Complaint) {
+        let blobs = layout + "/blobs/sha256"
+        guard mkdir(blobs, 0o700) == 0 || errno == EEXIST else {
+            throw Complaint("\(blobs) can't be made: \(errorText(errno))", fix: "check its directory")
+        }
+        var reasons: [String] = []
+        for host in hosts {
+            do throws(Complaint) {
+                let call = try HostCall(host, by: layout + ".socket", paths)
+                defer { call.end() }
+                let manifest = try manifest(from: call, blobs)
+                for part in [manifest["config"]] + manifest["layers"].list {
+                    guard let digest = part["digest"].text, ImageName.isDigest(digest) else {
+                        throw Complaint("the image \(self.digest) has a part without a digest", fix: "")
+                    }
+                    try call.fetch(String(digest.dropFirst(7)), into: blobs)
+                }
+                try write(manifest, layout)
+                StandardError.write("mesh: \(title) comes from \(host)\n")
+                return
+            } catch { reasons.append("\(host): \(error.what)") }
+        }
+        throw Complaint(
+            "no other host has \(title): \(reasons.joined(separator: "; "))",
+            fix: "import it on one of them: mesh image import FILE")
+    }
+
+    private func manifest(from call: HostCall, _ blobs: String) throws(Complaint) -> JSON {
+        let hash = String(digest.dropFirst(7))
+        try call.fetch(hash, into: blobs)
+        let bytes = try FileContent.read("\(blobs)/\(hash)", atMost: Limits.imageDocumentBytesMaximum)
+        guard let manifest = JSON(parsing: bytes) else {
+            throw Complaint("\(digest) is no image", fix: "apply its file again")
+        }
+        return manifest
+    }
+
+    private func write(_ manifest: JSON, _ layout: String) throws(Complaint) {
+        let size = FileStatus("\(layout)/blobs/sha256/\(digest.dropFirst(7))")?.size ?? 0
+        let entry = JSON.object([
+            "mediaType": .text(manifest["mediaType"].text ?? "application/vnd.oci.image.manifest.v1+json"),
+            "digest": .text(digest), "size": .number(Int(size)),
+            "annotations": .object(["org.opencontainers.image.ref.name": .text("image")]),
+        ])
+        let files: [(String, JSON)] = [
+            ("oci-layout", .object(["imageLayoutVersion": .text("1.0.0")])),
+            ("index.json", .object(["schemaVersion": .number(2), "manifests": .list([entry])])),
+        ]
+        for (name, content) in files {
+            let file = open("\(layout)/\(name)", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
+            defer { if file >= 0 { close(file) } }
+            guard file >= 0, writeAll(file, Array("\(content)".utf8)) else {
+                throw Complaint(
+                    "\(layout) can't be written: \(errorText(errno))", fix: "make room on the disk")
+            }
+        }
+    }
+}
+
+/// Connections to one host's images.
+package struct HostCall {
+    private let launch: ForwardLaunch
+    private let path: String
+
+    init(_ host: String, by path: String, _ paths: MeshPaths) throws(Complaint) {
+        let port = try ForwardedPort(
+            parsing: "mesh/\(ImageHost.prefix)\(host):\(ImageHost.port)", namespace: "mesh")
+        let name: WorkloadName
+        do { name = try WorkloadName(namespace: "mesh", name: "image-pull") } catch {
+            throw Complaint("\(error)", fix: "")
+        }
+        self.path = path
+        let listener = try HostCall.listen(path)
+        launch = try ForwardLaunch(as: name, calling: [port], in: paths)
+        do throws(Complaint) {
+            try launch.awaitRelay()
+            try launch.give(OpenedPort(port, listener: listener), calledBy: "mesh")
+        } catch {
+            end()
+            throw error
+        }
+    }
+
+    func end() {
+        launch.end()
+        unlink(path)
+    }
+
+    private static func socket() -> Int32 {
+        Glibc.socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    }
+
+    private static func listen(_ path: String) throws(Complaint) -> Int32 {
+        let listener = socket()
+        unlink(path)
+        guard listener >= 0, SocketPath.bind(listener, to: path) == 0,
+            Glibc.listen(listener, 8) == 0,
+            fcntl(listener, F_SETFL, O_NONBLOCK) == 0
+        else {
+            let code = errno
+            close(listener)
+            throw Complaint("\(path) can't be made: \(errorText(code))", fix: "see mesh check")
+        }
+        return listener
+    }
+
+    // MARK: Fetching
+
+    /// A piece that is there isn't asked for.
+    func fetch(_ hash: String, into blobs: String) throws(Complaint) {
+        let place = "\(blobs)/\(hash)"
+        guard FileStatus(place) == nil else { return }
+        let draft = place + ".part"
+        let file = open(draft, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0o600)
+        guard file >= 0 else {
+            throw Complaint("\(draft) can't be written: \(errorText(errno))", fix: "check its directory")
+        }
+        defer { close(file) }
+        // Another pull may be at it.
+        flock(file, LOCK_EX)
+        guard FileStatus(place) == nil else { return }
+        try receive(BlobRequest(hash: hash, start: UInt64(max(0, lseek(file, 0, SEEK_END)))), to: file)
+        guard HostCall.hash(of: file) == hash else {
+            unlink(draft)
+            throw Complaint("it has sent something else in the place of \(hash.prefix(12))", fix: "try again")
+        }
+        guard fsync(file) == 0, rename(draft, place) == 0 else {
+            throw Complaint("\(place) can't be written: \(errorText(errno))", fix: "make room on the disk")
+        }
+    }
+
+    /// The host's server may have just begun, and not listen yet. A registry, which is asked next, may have no such image.
+    private func ask(_ request: BlobRequest) throws(Complaint) -> (connection: Int32, head: HTTPHead) {
+        let deadline = monotonicMilliseconds() + 10_000
+        repeat {
+            let connection = HostCall.socket()
+            var patience = timeval(tv_sec: 30, tv_usec: 0)
+            setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
+            if connection >= 0, connectUnix(connection, to: path),
+                send(connection, request.head, request.head.count, Int32(MSG_NOSIGNAL)) == request.head.count,
+                let head = HTTPHead.read(connection, atMost: BlobRequest.bytesMaximum)
+            {
+                return (connection, head)
+            }
+            close(connection)
+            usleep(250_000)
+        } while monotonicMilliseconds() < deadline
+        throw Complaint("it doesn't answer", fix: "see mesh ps --wide")
+    }
+
+    private func receive(_ request: BlobRequest, to file: Int32) throws(Complaint) {
+        let (connection, head) = try ask(request)
+        defer { close(connection) }
+        guard let answer = BlobAnswer(parsing: head.lines), [200, 206].contains(answer.status) else {
+            throw Complaint("it hasn't got \(request.hash.prefix(12))", fix: "apply its file again")
+        }
+        var left = Int(clamping: answer.count)
+        var piece = Array(head.rest)
+        var buffer = [UInt8](repeating: 0, count: 1 << 18)
+        while true {
+            guard piece.count <= left, writeAll(file, piece) else {
+                throw errno == ENOSPC || errno == EDQUOT
+                    ? WriteFailure.full("it") : Complaint("it can't be saved: \(errorText(errno))", fix: "")
+            }
+            left -= piece.count
+            if left == 0 { return }
+            let count = recv(connection, &buffer, buffer.count, 0)
+            if count < 0, errno == EINTR {
+                piece = []
+            } else {
+                guard count > 0 else {
+                    throw Complaint("it broke off; the download resumes", fix: "try again")
+                }
+                piece = Array(buffer[..<count])
+            }
+        }
+    }
+
+    package static func hash(of file: Int32) -> String {
+        var hash = SHA256.Incremental()
+        var buffer = [UInt8](repeating: 0, count: 1 << 18)
+        var offset: off_t = 0
+        while case let count = pread(file, &buffer, buffer.count, offset), count > 0 {
+            buffer.withUnsafeBytes { hash.update(UnsafeRawBufferPointer(rebasing: $0[..<count])) }
+            offset += off_t(count)
+        }
+        return hash.finalize().hex
+    }
+}

@@ -1,0 +1,10 @@
+import HostSupport
+import Workloads
+
+package enum ImageArgument {
+    package static func name(_ text: String) throws(Complaint) -> ImageName {
+        do throws(ConfigurationError) { return try ImageName(parsing: text) } catch {
+            throw Complaint(error.what, fix: error.fix, exitCode: 64)
+        }
+    }
+}

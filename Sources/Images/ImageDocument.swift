@@ -1,0 +1,137 @@
+// An image's documents in JSON, as OCI and docker have them, and what the launcher needs of them.
+
+import Glibc
+import HostSupport
+import Primitives
+import Workloads
+
+package struct ImageDocument {
+    let digest: String
+    let bytes: UInt64
+    package let hasZstdLayers: Bool
+    package let configuration: JSON
+
+    /// Reads the image that a layout has by the tag `image`.
+    package init(in layout: String) throws(Complaint) {
+        let index = try ImageDocument.json(layout + "/index.json")
+        guard let digest = index["manifests"].list.first?["digest"].text, ImageName.isDigest(digest) else {
+            throw Complaint("\(layout) has no image", fix: "pull it again")
+        }
+        let manifest = try ImageDocument.json(ImageDocument.blob(digest, in: layout))
+        guard let config = manifest["config"]["digest"].text, ImageName.isDigest(config) else {
+            throw Complaint("the image \(digest) has no configuration", fix: "build it with another tool")
+        }
+        self.digest = digest
+        configuration = try ImageDocument.json(ImageDocument.blob(config, in: layout))
+        bytes = manifest["layers"].list.reduce(0) { $0 + UInt64(max(0, $1["size"].integer ?? 0)) }
+        hasZstdLayers = manifest["layers"].list.contains { $0["mediaType"].text?.hasSuffix("zstd") == true }
+    }
+
+    /// All blobs that an image of a layout needs.
+    package static func blobs(in layout: String) -> [String] {
+        guard let index = try? json(layout + "/index.json") else { return [] }
+        return index["manifests"].list.compactMap { $0["digest"].text }.filter(ImageName.isDigest).flatMap {
+            digest -> [String] in
+            guard let manifest = try? json(blob(digest, in: layout)) else { return [digest] }
+            return [digest]
+                + ([manifest["config"]] + manifest["layers"].list).compactMap { $0["digest"].text }
+        }
+    }
+
+    static func blob(_ digest: String, in layout: String) -> String {
+        "\(layout)/blobs/sha256/\(digest.dropFirst("sha256:".count))"
+    }
+
+    private static func json(_ path: String) throws(Complaint) -> JSON {
+        guard let value = JSON(parsing: try FileContent.read(path, atMost: Limits.imageDocumentBytesMaximum))
+        else {
+            throw Complaint("\(path) is no JSON", fix: "pull the image again")
+        }
+        return value
+    }
+
+    // MARK: What it says
+
+    /// By the digests of their content, which are the same in every compression.
+    var layers: Set<String> { Set(configuration["rootfs"]["diff_ids"].list.compactMap(\.text)) }
+    var architecture: String { configuration["architecture"].text ?? "" }
+    var system: String { configuration["os"].text ?? "linux" }
+
+    /// - Parameter original: its configuration before it became OCI's, where there was another.
+    func stored(as name: ImageName, original: JSON) -> StoredImage {
+        var stored = StoredImage(name: name.full, digest: digest)
+        let config = configuration["config"]
+        func texts(_ value: JSON) -> [String] {
+            value.list.compactMap(\.text).filter { !$0.utf8.contains(0) }
+        }
+        func keys(_ value: JSON) -> [String] {
+            if case .object(let members) = value {
+                members.map(\.key).filter { !$0.utf8.contains(0) }
+            } else {
+                []
+            }
+        }
+        stored.entrypoint = texts(config["Entrypoint"])
+        stored.command = texts(config["Cmd"])
+        stored.environment = texts(config["Env"]).filter { $0.contains("=") && !$0.hasPrefix("=") }
+        stored.user = config["User"].text ?? ""
+        stored.folder = config["WorkingDir"].text ?? ""
+        stored.volumes = keys(config["Volumes"])
+        stored.ports = keys(config["ExposedPorts"])
+        stored.stopSignal = config["StopSignal"].text ?? ""
+        if case .object(let members) = config["Labels"] {
+            stored.labels = members.compactMap { member in member.value.text.map { "\(member.key)=\($0)" } }
+        }
+        stored.healthCheck =
+            ImageDocument.healthCheck(config["Healthcheck"])
+            ?? ImageDocument.healthCheck(original["config"]["Healthcheck"])
+        stored.architecture = architecture
+        stored.bytes = bytes
+        return stored
+    }
+
+    /// Docker's, whose times are in nanoseconds; nil where there is none.
+    static func healthCheck(_ value: JSON) -> HealthCheck? {
+        let words = value["Test"].list.compactMap(\.text)
+        guard words.count > 1, words[0] == "CMD" || words[0] == "CMD-SHELL" else { return nil }
+        let rest = Array(words.dropFirst())
+        var check = HealthCheck(test: .command(words[0] == "CMD" ? rest : ["/bin/sh", "-c", rest[0]]))
+        func span(_ key: String) -> MonotonicTime.Span? {
+            value[key].integer.flatMap { $0 > 0 ? MonotonicTime.Span(nanoseconds: UInt64($0)) : nil }
+        }
+        if let span = span("Interval") { check.interval = span }
+        if let span = span("Timeout") { check.timeout = span }
+        if let span = span("StartPeriod") { check.startPeriod = span }
+        if let span = span("StartInterval") { check.startInterval = span }
+        if let count = value["Retries"].integer, count > 0 { check.retries = UInt32(clamping: count) }
+        // Images were built for an engine that only tells.
+        check.restarts = false
+        return check
+    }
+}
+
+/// Processors by the names that images have for them.
+package enum ImageProcessor {
+    package static let own: String = {
+        var name = utsname()
+        uname(&name)
+        let machine = withUnsafeBytes(of: name.machine) {
+            String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self)
+        }
+        return ["x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv6l": "arm", "i686": "386"][
+            machine]
+            ?? machine
+    }()
+
+    /// Whether its programs can run here: its own, or by an emulator that the kernel knows.
+    static func runs(_ architecture: String) -> Bool {
+        let machines = ["amd64": "x86_64", "arm64": "aarch64", "386": "i386"]
+        return architecture.isEmpty || architecture == own || own == "amd64" && architecture == "386"
+            || access("/proc/sys/fs/binfmt_misc/qemu-\(machines[architecture] ?? architecture)", F_OK) == 0
+    }
+}
+
+extension Limits {
+    /// A manifest or configuration of an image.
+    package static let imageDocumentBytesMaximum = 4 << 20
+}

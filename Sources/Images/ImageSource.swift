@@ -1,0 +1,108 @@
+// Where an image comes from, as skopeo copies it: a registry, or a file that some tool has saved.
+
+import Glibc
+import HostSupport
+import Workloads
+
+package struct ImageSource {
+    /// In skopeo's words: `docker://…`, `docker-archive:…`, `oci:…`.
+    let place: String
+    /// For people.
+    let title: String
+    /// Of the registry, where it is one.
+    var registry: String?
+    /// One of this host may speak http.
+    var isLocal = false
+    /// What logs in to it, in place of the user's own login files.
+    var loginFile: String?
+    /// A registry that sends nothing for so many seconds is given up.
+    package var patience = 60
+    /// Other hosts of the domain, in place of `place`.
+    package var domain: DomainImages?
+
+    package init(of name: ImageName) {
+        place = "docker://" + name.reference
+        title = name.familiar
+        registry = name.registry
+        isLocal = name.isLocal
+    }
+
+    package init(place: String, title: String) {
+        self.place = place
+        self.title = title
+    }
+
+    // MARK: Copying
+
+    /// Copies it into an OCI layout, by the tag `image`.
+    package func copy(into layout: String, options: [String] = []) throws(Complaint) {
+        if let domain { return try domain.copy(title, into: layout) }
+        let isShown = isatty(STDERR_FILENO) == 1
+        if isShown { StandardError.write("\(title)\n") }
+        var last = ""
+        var since = monotonicMilliseconds()
+        var hasStalled = false
+        let isHidden = ImageSource.hideLogins()
+        defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
+        let run = try ToolRun.run(
+            ["skopeo"] + policy + ["copy", "--retry-times", "2"] + options + access + [
+                place, "oci:\(layout):image",
+            ],
+            isShown: isShown
+        ) {
+            let now = ImageSource.progress(in: layout)
+            if now != last { (last, since) = (now, monotonicMilliseconds()) }
+            hasStalled = registry != nil && monotonicMilliseconds() - since > patience * 1_000
+            return hasStalled
+        }
+        guard !hasStalled else {
+            throw Complaint(
+                "\(registry ?? title) has sent nothing of \(title) for \(patience) s",
+                fix: "try again: the download resumes; --patience SECONDS waits longer")
+        }
+        guard run.hasSucceeded else { throw ImageTrouble.complaint(run.complaints, self) }
+    }
+
+    /// Without a session, skopeo looks for logins in /run/containers, and gives up where root's tools have made that for
+    /// themselves alone. Then there are none, but for those in the user's home.
+    ///
+    /// - Returns: whether a variable was set for it.
+    private static func hideLogins() -> Bool {
+        guard getenv("XDG_RUNTIME_DIR") == nil,
+            Glibc.access("/run/containers/\(geteuid())/auth.json", F_OK) < 0, errno == EACCES
+        else { return false }
+        return setenv("XDG_RUNTIME_DIR", "/", 1) == 0
+    }
+
+    /// Changes as long as something arrives.
+    private static func progress(in layout: String) -> String {
+        entries(of: layout).map { "\($0) \(FileStatus("\(layout)/\($0)")?.size ?? 0)" }.joined(separator: ",")
+            + " \(entries(of: layout + "/blobs/sha256").count)"
+    }
+
+    /// Its configuration before skopeo makes it OCI's, which has no health check; null where there is none.
+    func originalConfiguration() -> JSON {
+        guard domain == nil else { return .null }
+        let words =
+            ["skopeo"] + policy + ["--command-timeout", "\(patience)s", "inspect", "--config", "--raw"]
+        let isHidden = ImageSource.hideLogins()
+        defer { if isHidden { unsetenv("XDG_RUNTIME_DIR") } }
+        guard let run = try? ToolRun.run(words + inspection + [place]), run.hasSucceeded else { return .null }
+        return JSON(parsing: run.output) ?? .null
+    }
+
+    /// Where the host says nothing of signatures, none are asked for.
+    private var policy: [String] {
+        let home = getenv("HOME").map { String(cString: $0) } ?? ""
+        let files = ["\(home)/.config/containers/policy.json", "/etc/containers/policy.json"]
+        return files.contains { Glibc.access($0, R_OK) == 0 } ? [] : ["--insecure-policy"]
+    }
+
+    private var access: [String] {
+        (loginFile.map { ["--src-authfile", $0] } ?? []) + (isLocal ? ["--src-tls-verify=false"] : [])
+    }
+
+    private var inspection: [String] {
+        (loginFile.map { ["--authfile", $0] } ?? []) + (isLocal ? ["--tls-verify=false"] : [])
+    }
+}

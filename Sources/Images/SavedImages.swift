@@ -1,0 +1,116 @@
+// The images in a file or folder that some tool has written, known by what lies in it.
+
+import Glibc
+import HostClient
+import HostSupport
+import Primitives
+import Workloads
+
+package struct SavedImages {
+    package struct Image {
+        package let source: ImageSource
+        /// As the file has it.
+        package let name: ImageName?
+    }
+
+    package private(set) var images: [Image] = []
+    /// A link to it, whose name has no colon; skopeo takes what stands behind one for something else.
+    private let link: String
+
+    /// - Parameter path: `-` for standard input.
+    package init(_ path: String, _ store: ImageStore) throws(Complaint) {
+        try store.paths.makeImageFolders()
+        link = "\(store.paths.comingImagesFolder)/\(getpid()).saved"
+        do throws(Complaint) {
+            if path == "-" { try SavedImages.spool(to: link) } else { try SavedImages.link(link, to: path) }
+            let title = path == "-" ? "standard input" : path
+            images = try find(titled: title)
+            guard !images.isEmpty else {
+                throw Complaint("\(title) lists no image", fix: "save one again: docker save NAME >FILE")
+            }
+        } catch {
+            unlink(link)
+            throw error
+        }
+    }
+
+    package func close() { unlink(link) }
+
+    private static func link(_ link: String, to path: String) throws(Complaint) {
+        guard let real = realpath(path, nil) else {
+            throw Complaint("\(path) can't be read: \(errorText(errno))", fix: "check its name")
+        }
+        defer { free(real) }
+        unlink(link)
+        guard symlink(real, link) == 0 else {
+            throw Complaint("\(link) can't be made: \(errorText(errno))", fix: "check its directory")
+        }
+    }
+
+    private static func spool(to path: String) throws(Complaint) {
+        let file = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
+        defer { if file >= 0 { Glibc.close(file) } }
+        var buffer = [UInt8](repeating: 0, count: 1 << 20)
+        while file >= 0, case let count = read(STDIN_FILENO, &buffer, buffer.count), count > 0 {
+            guard writeAll(file, Array(buffer[..<count])) else { throw WriteFailure.full("standard input") }
+        }
+    }
+
+    // MARK: What it is
+
+    private func find(titled title: String) throws(Complaint) -> [Image] {
+        func source(_ place: String) -> ImageSource { ImageSource(place: place, title: title) }
+        guard let status = FileStatus(link), !status.isFolder else { return try findInFolder(title) }
+        let list = try ToolRun.run(["tar", "-tf", link])
+        let names = String(decoding: list.output, as: UTF8.self).split(separator: "\n").map(String.init)
+        guard list.hasSucceeded, !names.isEmpty else {
+            throw Complaint(
+                "\(title) is no tar file: \(ImageTrouble.lastWords(list.complaints))",
+                fix: "give what docker save wrote, or a tar file of a file tree")
+        }
+        if let manifest = names.first(where: { ["manifest.json", "./manifest.json"].contains($0) }) {
+            let entries = try document(manifest).list
+            return entries.indices.map { index in
+                let tag = entries[index]["RepoTags"].list.first?.text
+                return Image(
+                    source: source("docker-archive:\(link):@\(index)"),
+                    name: tag.flatMap { try? ImageName(parsing: $0) })
+            }
+        }
+        if let index = names.first(where: { ["index.json", "./index.json"].contains($0) }) {
+            return SavedImages.ofIndex(try document(index), "oci-archive:\(link)", source)
+        }
+        let file = title.split(separator: "/").last.map(String.init) ?? title
+        let stem = String(file.prefix { $0 != "." }).lowercased()
+        return [Image(source: source("tarball:\(link)"), name: try? ImageName(parsing: stem))]
+    }
+
+    private func findInFolder(_ title: String) throws(Complaint) -> [Image] {
+        func source(_ place: String) -> ImageSource { ImageSource(place: place, title: title) }
+        if let bytes = try? FileContent.read(link + "/index.json", atMost: Limits.imageDocumentBytesMaximum) {
+            return SavedImages.ofIndex(JSON(parsing: bytes) ?? .null, "oci:\(link)", source)
+        }
+        if FileStatus(link + "/manifest.json") != nil, FileStatus(link + "/version") != nil {
+            return [Image(source: source("dir:\(link)"), name: nil)]
+        }
+        throw Complaint(
+            "\(title) is no OCI layout",
+            fix: "if it is a file tree: tar -C \(title) -c . | mesh image import - NAME")
+    }
+
+    private func document(_ name: String) throws(Complaint) -> JSON {
+        JSON(parsing: try ToolRun.run(["tar", "-xOf", link, name]).output) ?? .null
+    }
+
+    private static func ofIndex(_ index: JSON, _ place: String, _ source: (String) -> ImageSource) -> [Image]
+    {
+        let manifests = index["manifests"].list
+        return manifests.map { manifest in
+            let notes = manifest["annotations"]
+            let tag = notes["org.opencontainers.image.ref.name"].text
+            let whole = notes["io.containerd.image.name"].text ?? tag.flatMap { $0.contains("/") ? $0 : nil }
+            let behind = manifests.count > 1 ? tag.map { ":\($0)" } ?? "" : ""
+            return Image(source: source(place + behind), name: whole.flatMap { try? ImageName(parsing: $0) })
+        }
+    }
+}

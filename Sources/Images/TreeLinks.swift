@@ -1,0 +1,98 @@
+// `mesh image-links NEW OTHER`: files of a newly unpacked image become hard links to the equal files of another image, so that a
+// layer's files lie on the disk once.
+//
+// Theory of operation
+//
+//   Each image keeps a whole tree of its own, which every release can run and remove. No workload writes to a tree: the
+//   overlay copies a file before it is changed. Two files are linked only where path, content, owner, mode, time and
+//   attributes are all equal. No symbolic link is followed, and a file that can't be linked stays as it is.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+
+package struct TreeLinks {
+    /// How `ImageStore` starts it; no verb of the command's own.
+    static let verb = "image-links"
+    /// cron and mail servers refuse their files there if those have several links.
+    private static let unlinked: Set<String> = ["/etc", "/var/spool", "/var/mail"]
+    private static let depthMaximum = 64
+    private static let flags = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC
+
+    /// A link is made here first, and then takes the file's place at once.
+    private let draft: String
+    private var buffers = ([UInt8](repeating: 0, count: 1 << 16), [UInt8](repeating: 0, count: 1 << 16))
+
+    private init(draft: String) { self.draft = draft }
+
+    package static func runIfNamed(_ words: [String]) {
+        guard words.count == 3, words[0] == verb else { return }
+        var links = TreeLinks(draft: words[1] + ".link")
+        links.link(
+            open(words[1], flags | O_DIRECTORY), to: open(words[2], flags | O_DIRECTORY), at: "", depth: 0)
+        exit(0)
+    }
+
+    /// Closes both folders.
+    private mutating func link(_ new: Int32, to other: Int32, at path: String, depth: Int) {
+        defer { for folder in [new, other] where folder >= 0 { close(folder) } }
+        var folder = stat()
+        guard new >= 0, other >= 0, depth < TreeLinks.depthMaximum, fstat(new, &folder) == 0 else { return }
+        for name in entries(of: "/proc/self/fd/\(new)") {
+            var (ours, theirs) = (stat(), stat())
+            guard fstatat(new, name, &ours, AT_SYMLINK_NOFOLLOW) == 0,
+                fstatat(other, name, &theirs, AT_SYMLINK_NOFOLLOW) == 0
+            else { continue }
+            if ours.st_mode & S_IFMT == S_IFDIR, !TreeLinks.unlinked.contains("\(path)/\(name)") {
+                let flags = TreeLinks.flags | O_DIRECTORY
+                link(
+                    openat(new, name, flags), to: openat(other, name, flags), at: "\(path)/\(name)",
+                    depth: depth + 1)
+            } else if TreeLinks.areAlike(ours, theirs), haveEqualContent(name, new, other),
+                linkat(other, name, AT_FDCWD, draft, 0) == 0, renameat(AT_FDCWD, draft, new, name) < 0
+            {
+                unlink(draft)
+            }
+        }
+        futimens(new, [folder.st_atim, folder.st_mtim])
+    }
+
+    private static func areAlike(_ one: stat, _ other: stat) -> Bool {
+        one.st_mode & S_IFMT == S_IFREG && one.st_ino != other.st_ino && one.st_size > 0
+            && (one.st_mode, one.st_uid, one.st_gid, one.st_size) == (
+                other.st_mode, other.st_uid, other.st_gid, other.st_size
+            )
+            && (one.st_mtim.tv_sec, one.st_mtim.tv_nsec) == (other.st_mtim.tv_sec, other.st_mtim.tv_nsec)
+    }
+
+    private mutating func haveEqualContent(_ name: String, _ new: Int32, _ other: Int32) -> Bool {
+        let (ours, theirs) = (openat(new, name, TreeLinks.flags), openat(other, name, TreeLinks.flags))
+        defer { for file in [ours, theirs] where file >= 0 { close(file) } }
+        guard ours >= 0, theirs >= 0, let attributes = attributes(of: ours),
+            attributes == self.attributes(of: theirs)
+        else { return false }
+        let size = buffers.0.count
+        while true {
+            let count = read(ours, &buffers.0, size)
+            guard count >= 0, read(theirs, &buffers.1, size) == count,
+                memcmp(buffers.0, buffers.1, count) == 0
+            else { return false }
+            if count == 0 { return true }
+        }
+    }
+
+    /// Extended ones, such as a program's capabilities; nil where they can't be read.
+    private mutating func attributes(of file: Int32) -> [[UInt8]: [UInt8]]? {
+        let size = buffers.0.count
+        let count = mesh_list_attributes(file, &buffers.0, size)
+        guard count >= 0 else { return errno == ENOTSUP ? [:] : nil }
+        var found: [[UInt8]: [UInt8]] = [:]
+        for name in buffers.0[..<count].split(separator: 0) {
+            let length = mesh_get_attribute(
+                file, name.map { CChar(truncatingIfNeeded: $0) } + [0], &buffers.1, size)
+            guard length >= 0 else { return nil }
+            found[Array(name)] = Array(buffers.1[..<length])
+        }
+        return found
+    }
+}

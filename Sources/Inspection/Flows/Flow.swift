@@ -1,0 +1,139 @@
+import HostClient
+import HostSupport
+import Identity
+import Workloads
+
+/// A flow's record, as its sidecar states it live and in its records file.
+package struct Flow {
+    package let json: JSON
+
+    package init(json: JSON) {
+        self.json = json
+    }
+
+    package var id: String { json["flow_id"].text ?? "" }
+    package var verdict: String { json["verdict"].text ?? "-" }
+    package var event: String { json["event"].text ?? "-" }
+
+    /// One end: its workload, where it is of the mesh, and its address.
+    package func end(_ key: String) -> String {
+        let end = json[key]
+        let identity = end["identity"].text.map { identity in
+            (try? SPIFFEIdentity(parsing: identity))?.workload?.description ?? identity
+        }
+        let parts = [identity, end["addr"].text].compactMap { $0 }
+        return parts.isEmpty ? "-" : parts.joined(separator: " ")
+    }
+
+    /// `8080/tcp`.
+    var service: String { "\(json["port"].integer ?? 0)/\(json["protocol"].text ?? "?")" }
+
+    /// The name or port that was refused, where this tells of one.
+    var tried: String? { json["tried"].text }
+
+    /// One end's workload, without the namespace `default`; of what isn't of the mesh, its address.
+    func place(_ key: String) -> String {
+        let end = json[key]
+        let address = end["addr"].text ?? "?"
+        let host = address.lastIndex(of: ":").map { String(address[..<$0]) } ?? address
+        guard let identity = end["identity"].text, !identity.isEmpty else { return host }
+        guard let name = (try? SPIFFEIdentity(parsing: identity))?.workload else { return identity }
+        // A gateway's flow has its client's address.
+        if name == .gateway, json["flow_id"].text != nil { return host }
+        return name.namespace == "default" ? name.name : name.description
+    }
+
+    /// With the sidecar that told it.
+    func json(toldBy workload: String, _ instance: String) -> JSON {
+        json.adding(["workload": .text(workload), "instance": .text(instance)])
+    }
+
+    /// The last ones last.
+    package static func newest(_ count: Int, of records: [JSON]) -> [JSON] {
+        records.map { ($0["time"].text ?? "", $0) }.sorted { $0.0 < $1.0 }.suffix(max(0, count)).map(\.1)
+    }
+
+    /// `shop/web`, or `shop/web@b` where another host told it.
+    package var teller: String { (json["workload"].text ?? "-") + (json["host"].text.map { "@\($0)" } ?? "") }
+
+    /// The open flows of instances, each with the instance that told of it.
+    package static func live(of instances: [Instance]) -> [(instance: Instance, flow: Flow)] {
+        let answers = AdminClient.ask(instances.map { ($0.socket, .get("/flows")) })
+        return zip(instances, answers).flatMap { instance, answer in
+            let list = (try? answer.get())?.json?["flows"].list ?? []
+            return list.map { (instance, Flow(json: $0)) }
+        }
+    }
+}
+
+/// Flows, a line each, in columns that a terminal has room for.
+package struct FlowTable {
+    private let isEnded: Bool
+    private var table: Table
+    /// Times of this day need no date.
+    private let today = WallClock.rfc3339(WallClock.now()).prefix(10)
+
+    /// - Parameter ended: whether these have ended, so that how and why matters too.
+    package init(ended: Bool) {
+        isEnded = ended
+        let both = ["FROM", "TO", ">SENT", ">RECEIVED", ">AGE", "FLOW"]
+        table = Table(ended ? ["TIME", "EVENT"] + both + ["REASON"] : both + ["SEEN BY"])
+    }
+
+    /// - Parameter ends: whose sidecars tell of it.
+    package mutating func add(_ flow: Flow, seenBy ends: [String]) {
+        let cells = FlowTable.cells(flow, ends.first ?? "")
+        // SENT is from FROM to TO, whichever end tells it.
+        let amounts = flow.json["direction"].text == "inbound" ? [cells[7], cells[6]] : [cells[6], cells[7]]
+        let row =
+            [flow.place("src"), flow.tried ?? "\(flow.place("dst")):\(flow.service)"] + amounts
+            + [cells[8], String(flow.id.prefix(8))]
+        table.add(
+            isEnded
+                ? [time(cells[0]), cells[1]] + row + [cells[10]]
+                : row + [ends.count > 1 ? "both ends" : ends.first ?? "-"])
+    }
+
+    /// `14:03:59`, or `06-30 14:03` of another day.
+    private func time(_ text: String) -> String {
+        guard text.count >= 19 else { return text }
+        let clock = text.dropFirst(11)
+        return text.hasPrefix(today)
+            ? String(clock.prefix(8)) : "\(text.dropFirst(5).prefix(5)) \(clock.prefix(5))"
+    }
+
+    package var text: String { table.text }
+
+    /// One line by itself, for a list that grows.
+    package static func line(_ flow: Flow, seenBy workload: String) -> String {
+        if flow.event == "gap" { return gapLine(flow, seenBy: workload) }
+        let cells = cells(flow, workload).map(Table.visible)
+        return
+            "\(cells[0])  \(cells[1])  \(cells[2]): \(cells[3]) -> \(cells[4]) \(cells[5]), \(flow.verdict), "
+            + "sent \(cells[6]), received \(cells[7]), \(cells[8]), flow \(cells[9])"
+            + (cells[10].isEmpty ? "\n" : ", \(cells[10])\n")
+    }
+
+    /// That records were lost, which are therefore not among the others.
+    static func gapLine(_ flow: Flow, seenBy workload: String) -> String {
+        let json = flow.json
+        let text =
+            "\(json["time"].text ?? "-")  gap  \(workload): \(json["lost"].integer ?? 0) records lost from "
+            + "\(json["from"].text ?? "-") to \(json["until"].text ?? "-") (\(json["cause"].text ?? "-"))"
+        return Table.visible(text) + "\n"
+    }
+
+    private static func cells(_ flow: Flow, _ workload: String) -> [String] {
+        let json = flow.json
+        // The rule says why a flow was refused; the reason, why one ended.
+        let ending = json["reason"].text.flatMap { $0.isEmpty ? nil : $0 }
+        let rule = json["rule"].text ?? ""
+        let reason = flow.event == "denied" && !rule.isEmpty ? rule : ending ?? rule
+        return [
+            json["time"].text ?? "-", flow.event, workload, flow.end("src"), flow.end("dst"),
+            json["protocol"].text ?? "-", Amount.bytes(json["bytes_sent"].integer),
+            Amount.bytes(json["bytes_recv"].integer), Amount.span(milliseconds: json["duration_ms"].integer),
+            String(flow.id.prefix(12)), reason,
+        ]
+    }
+}

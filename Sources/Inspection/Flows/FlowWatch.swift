@@ -1,0 +1,24 @@
+import HostSupport
+import Workloads
+
+/// Follows the records files: what sidecars append, and files that are new.
+package struct FlowWatch {
+    private let reports: HostReports
+    private let workload: String?
+    /// How far each file was read.
+    private var offsets: [String: Int] = [:]
+
+    package init(paths: MeshPaths, workload: String?, covers: @escaping (String) -> Bool = { _ in true }) {
+        (reports, self.workload) = (HostReports(paths: paths, covers: covers), workload)
+        for file in StoredRecords.all(in: paths) { offsets[file.path] = FileStatus(file.path)?.size ?? 0 }
+    }
+
+    /// Those that were written since the last call.
+    package mutating func records() -> [JSON] {
+        reports.records(workload).filter { !$0.isRotated }.flatMap { file in
+            let (flows, end) = file.lines(from: offsets[file.path] ?? 0, atMost: 4 << 20)
+            offsets[file.path] = end
+            return flows.map { $0.json(toldBy: file.workload, file.instance) }
+        }
+    }
+}

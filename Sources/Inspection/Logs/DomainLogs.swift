@@ -1,0 +1,182 @@
+// The lines of all hosts that are asked, merged by their times and printed. A host alone is a domain of one.
+//
+// Theory of operation
+//
+//   Each host sends its lines in their order. The earliest one is printed once every host has a line waiting, or has said
+//   that it has no more for now. A host's lines are read only when its last ones are printed, so memory stays small. While
+//   following, a fresh line waits a moment for earlier ones of other hosts.
+
+import Glibc
+import HostClient
+import HostSupport
+import Primitives
+import SystemIO
+import Workloads
+
+package final class DomainLogs {
+    package private(set) var view: DomainView
+    private let selection: LogSelection
+    private let own: HostLogs?
+    private let calls: HostCalls?
+    private var streams: [LogStream] = []
+    package private(set) var origins: [LogOrigin] = []
+    private var printer: OutputPrinter
+    private var tail = TailCut()
+
+    private static let holdMilliseconds = 250
+    private static let batchBytes = 64 << 10
+    /// More last lines than these aren't gathered to be counted: each host gives that many.
+    private static let tailMaximum = 100_000
+
+    /// Returns once each host has said which logs it has, or has failed.
+    package init(_ selection: LogSelection, _ view: DomainView, _ printer: OutputPrinter) throws {
+        (self.selection, self.view, self.printer) = (selection, view, printer)
+        calls = try view.call(HostQuery(kind: .logs, details: selection.json), lasts: selection.follows)
+        own = view.includesOwn ? try HostLogs(selection, view.paths) : nil
+        streams = (own == nil ? [] : [LogStream(nil)]) + view.hosts.map(LogStream.init)
+        guard let last = selection.last, last <= DomainLogs.tailMaximum, calls != nil else {
+            fill()
+            return
+        }
+        fill(wholly: true)
+        var (lines, counts): ([String: Int], [Int: LineCount]) = ([:], [:])
+        for (line, origin) in streams.flatMap(\.lines) {
+            lines[origins[origin].workload, default: 0] += counts[origin, default: LineCount()].add(line)
+        }
+        tail = TailCut(keeping: last, of: lines)
+    }
+
+    /// - Parameter goesOn: asked while following, when no log is being written.
+    package func print(goesOn: () -> Bool) throws {
+        while true {
+            // Before the reading: what is written until then is read.
+            let follows =
+                selection.follows
+                && (own?.isWritten == true || streams.contains(where: \.isWritten) || goesOn())
+            own?.wake()
+            for stream in streams where stream.host == nil { stream.isBehind = true }
+            let isHeld = try printEarliest(holds: follows && calls != nil)
+            if !isHeld { printer.flush() }
+            try write()
+            guard follows else { break }
+            calls?.resume { host in HostQuery(kind: .logs, details: stream(of: host).resuming(selection).json)
+            }
+            guard let calls, !isHeld || streams.contains(where: { $0.host != nil && $0.lines.isEmpty }) else {
+                usleep(50_000)
+                continue
+            }
+            receive(from: calls.open.filter { stream(of: $0).lines.isEmpty }, milliseconds: 50)
+        }
+        if own?.hasMissed == true || streams.contains(where: \.hasMissed) {
+            StandardError.write("mesh: some output was gone before it could be read\n")
+        }
+    }
+
+    /// - Returns: whether a line is held back.
+    private func printEarliest(holds: Bool) throws -> Bool {
+        let now = monotonicMilliseconds()
+        let fresh = Array(
+            WallTime(milliseconds: WallTime.current().milliseconds - Int64(DomainLogs.holdMilliseconds))
+                .rfc3339.utf8)
+        fill()
+        while let stream = earliest(), let (line, origin) = stream.lines.first {
+            if holds, stream.arrivedAt > now - DomainLogs.holdMilliseconds,
+                !line.time.lexicographicallyPrecedes(fresh)
+            {
+                return true
+            }
+            _ = stream.take()
+            if tail.keeps(line, of: origins[origin].workload, from: origin) {
+                printer.add(line, from: origin)
+            }
+            if printer.text.count > DomainLogs.batchBytes || !printer.remarks.isEmpty { try write() }
+            if stream.lines.isEmpty { fill() }
+        }
+        return false
+    }
+
+    private func earliest() -> LogStream? {
+        var best: (stream: LogStream, time: ArraySlice<UInt8>)?
+        for stream in streams {
+            guard let time = stream.lines.first?.line.time else { continue }
+            if best.map({ time.lexicographicallyPrecedes($0.time) }) ?? true { best = (stream, time) }
+        }
+        return best?.stream
+    }
+
+    private func write() throws(Complaint) {
+        let (text, remarks) = printer.take()
+        try StandardOutput.write(text)
+        if !remarks.isEmpty { StandardError.write(remarks) }
+        if !view.warning.isEmpty { view.tellWarning() }
+    }
+
+    // MARK: Reading
+
+    /// Until each host has a line waiting, or no more for now.
+    ///
+    /// - Parameter wholly: until each has no more.
+    private func fill(wholly: Bool = false) {
+        while case let wanted = streams.filter({ $0.isBehind && (wholly || $0.lines.isEmpty) }),
+            !wanted.isEmpty
+        {
+            let hosts = wanted.compactMap(\.host)
+            if let own, wanted[0].host == nil { read(own, into: wanted[0]) }
+            if !hosts.isEmpty { receive(from: hosts, milliseconds: hosts.count == wanted.count ? 100 : 0) }
+        }
+    }
+
+    private func read(_ own: HostLogs, into stream: LogStream) {
+        for var origin in own.origins.dropFirst(stream.origins.count) {
+            origin.host = view.known.count > 1 ? view.own : nil
+            stream.origins.append(number(of: origin))
+        }
+        for _ in 0..<256 {
+            guard let (line, folder) = own.next() else {
+                stream.isBehind = false
+                return
+            }
+            stream.add(line, from: folder)
+        }
+    }
+
+    private func receive(from hosts: [String], milliseconds: Int32) {
+        guard let calls else { return }
+        for host in Set(hosts).subtracting(calls.open) { stream(of: host).isBehind = false }
+        for (host, event) in calls.events(of: hosts, milliseconds: milliseconds) {
+            let stream = stream(of: host)
+            switch event {
+            case .bytes(let bytes):
+                let body = bytes.dropFirst()
+                switch bytes.first.flatMap(LogFrame.init) {
+                case .origin?:
+                    stream.origins.append(
+                        number(of: LogOrigin(JSON(parsing: Array(body)) ?? .null, on: host)))
+                case .entries?: stream.add(entries: body)
+                case .pause?: stream.pause(JSON(parsing: Array(body)) ?? .null)
+                case nil: break
+                }
+            case .done: stream.isBehind = false
+            case .failed(let complaint):
+                if !stream.hasFailed { view.fail(host, complaint) }
+                (stream.isBehind, stream.isWritten, stream.hasFailed) = (false, false, true)
+            }
+        }
+    }
+
+    private func stream(of host: String) -> LogStream {
+        if let known = streams.first(where: { $0.host == host }) { return known }
+        // It was silent at the start.
+        let stream = LogStream(host)
+        (stream.isBehind, stream.hasFailed) = (false, true)
+        streams.append(stream)
+        return stream
+    }
+
+    private func number(of origin: LogOrigin) -> Int {
+        if let known = origins.firstIndex(of: origin) { return known }
+        origins.append(origin)
+        printer.add(origin)
+        return origins.count - 1
+    }
+}

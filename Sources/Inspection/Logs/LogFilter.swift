@@ -1,0 +1,76 @@
+// `mesh logs --grep`: an extended regular expression. Words that every match has are searched first, which is much faster.
+
+import Glibc
+import HostSupport
+
+package final class LogFilter {
+    /// A line that matches has one of these; empty where nothing is known.
+    let needles: [[UInt8]]
+    private var compiled = regex_t()
+
+    package init(_ pattern: String, ignoresCase: Bool) throws(Complaint) {
+        needles = ignoresCase ? [] : LogFilter.needles(of: Array(pattern.utf8))
+        let code =
+            pattern.utf8.count > 1_024
+            ? Int32(_REG_ESIZE.rawValue)
+            : regcomp(&compiled, pattern, REG_EXTENDED | REG_NOSUB | (ignoresCase ? REG_ICASE : 0))
+        guard code != 0 else { return }
+        var text = [CChar](repeating: 0, count: 128)
+        regerror(code, &compiled, &text, text.count)
+        throw Complaint(
+            "--grep \(pattern.prefix(80)) is no regular expression: \(String(decoding: text.prefix { $0 != 0 }.map(UInt8.init(bitPattern:)), as: UTF8.self))",
+            fix: "write it as for grep -E, with \\ before ( [ * + ? where they are meant as they are",
+            exitCode: 64)
+    }
+
+    deinit { regfree(&compiled) }
+
+    func matches(_ text: ArraySlice<UInt8>) -> Bool {
+        // The range says where it ends, so it may hold any byte.
+        var range = regmatch_t(rm_so: 0, rm_eo: regoff_t(text.count))
+        return (text + [0]).withUnsafeBytes {
+            regexec(&compiled, $0.baseAddress!.assumingMemoryBound(to: CChar.self), 1, &range, REG_STARTEND)
+                == 0
+        }
+    }
+
+    /// The longest run of plain characters in each alternative; none where a group or a class makes that doubtful.
+    static func needles(of pattern: [UInt8]) -> [[UInt8]] {
+        var (found, best, run): ([[UInt8]], [UInt8], [UInt8]) = ([], [], [])
+        var rest = pattern[...]
+        var depth = 0
+        func endRun() { (best, run) = (run.count > best.count ? run : best, []) }
+        while let byte = rest.popFirst() {
+            switch Unicode.Scalar(byte) {
+            case "|" where depth == 0:
+                endRun()
+                (found, best) = (found + [best], [])
+            case "(", ")":
+                depth += byte == UInt8(ascii: "(") ? 1 : -1
+                if depth < 0 { return [] }
+                endRun()
+            case "[":
+                if rest.first == UInt8(ascii: "^") { rest.removeFirst() }
+                let inside = rest.dropFirst().prefix { $0 != UInt8(ascii: "]") }
+                if inside.contains(UInt8(ascii: "[")) || rest.first == UInt8(ascii: "[") { return [] }
+                rest = rest.dropFirst(inside.count + 2)
+                endRun()
+            case "*", "?", "{", "+":
+                // The character before it may be missing.
+                _ = run.popLast()
+                if byte == UInt8(ascii: "{") { rest = rest.drop { $0 != UInt8(ascii: "}") }.dropFirst() }
+                endRun()
+            case "\\":
+                if let next = rest.popFirst(), depth == 0, ".[]()*+?{}|^$\\/".utf8.contains(next) {
+                    run.append(next)
+                } else {
+                    endRun()
+                }
+            case ".", "^", "$": endRun()
+            default: if depth == 0 { run.append(byte) }
+            }
+        }
+        endRun()
+        return (found + [best]).contains([]) ? [] : found + [best]
+    }
+}

@@ -1,0 +1,108 @@
+// Which lines `mesh logs` wants, in the form that other hosts are told, and where a line comes from.
+
+import Glibc
+import HostClient
+import HostSupport
+import Workloads
+
+package struct LogSelection {
+    /// `shop/web`, `shop/web.2`, `shop/*`, `*/web`.
+    package var patterns: [String]
+    package var last: Int?
+    /// `2026-03-01T12:34:56`, or with milliseconds.
+    package var since: String?
+    package var only: OutputLine.Stream?
+    package var program: String?
+    package var grep: String?
+    package var ignoresCase = false
+    package var follows = false
+
+    package init(
+        patterns: [String], last: Int? = nil, since: String? = nil, only: OutputLine.Stream? = nil,
+        program: String? = nil, grep: String? = nil, ignoresCase: Bool = false, follows: Bool = false
+    ) {
+        self.patterns = patterns
+        self.last = last
+        self.since = since
+        self.only = only
+        self.program = program
+        self.grep = grep
+        self.ignoresCase = ignoresCase
+        self.follows = follows
+    }
+
+    package func matches(_ workload: String) -> Bool {
+        patterns.contains { fnmatch(InstanceName($0).workload, workload, 0) == 0 }
+    }
+
+    /// - Parameter numbers: of the instances that a folder may be of.
+    func matches(_ workload: String, numbers: [UInt32]) -> Bool {
+        patterns.map(InstanceName.init).contains { name in
+            fnmatch(name.workload, workload, 0) == 0 && name.number.map(numbers.contains) ?? true
+        }
+    }
+
+    var json: JSON {
+        func text(_ value: String?) -> JSON { value.map(JSON.text) ?? .null }
+        return .object([
+            "patterns": .list(patterns.map(JSON.text)), "last": last.map { .number($0) } ?? .null,
+            "since": text(since),
+            "only": text(only?.rawValue), "program": text(program), "grep": text(grep),
+            "ignores_case": .bool(ignoresCase),
+            "follows": .bool(follows),
+        ])
+    }
+}
+
+extension LogSelection {
+    package init(_ json: JSON) throws(Complaint) {
+        guard json["last"].integer ?? 0 >= 0 else { throw HostMessage.unexpected }
+        self.init(
+            patterns: json["patterns"].list.compactMap(\.text), last: json["last"].integer,
+            since: json["since"].text,
+            only: json["only"].text.flatMap(OutputLine.Stream.init), program: json["program"].text,
+            grep: json["grep"].text,
+            ignoresCase: json["ignores_case"].bool == true, follows: json["follows"].bool == true)
+    }
+}
+
+/// One folder of a log, on some host.
+package struct LogOrigin: Equatable {
+    /// Tells it from the host's other folders.
+    let path: String
+    let workload: String
+    /// Of the instance that writes it, from 0 on.
+    var number: UInt32 = 0
+    var program: String?
+    /// Nil outside a domain.
+    var host: String?
+    var isHere = true
+
+    /// `web`, `shop/web.2@b`, `web:worker`.
+    func label(withNamespace: Bool) -> String {
+        (withNamespace ? workload : String(workload.drop { $0 != "/" }.dropFirst()))
+            + (number == 0 ? "" : ".\(UInt64(number) + 1)")
+            + (program.map { ":\($0)" } ?? "") + (host.map { "@\($0)" } ?? "")
+    }
+
+    func members(withWorkload: Bool) -> [JSON.Member] {
+        [("program", program), ("workload", withWorkload ? workload : nil), ("host", isHere ? nil : host)]
+            .compactMap { key, value in value.map { JSON.Member(key: key, value: .text($0)) } }
+    }
+
+    var json: JSON {
+        .object([
+            "path": .text(path), "workload": .text(workload), "number": .number(Int(number)),
+            "program": program.map(JSON.text) ?? .null,
+        ])
+    }
+}
+
+extension LogOrigin {
+    init(_ json: JSON, on host: String) {
+        self.init(
+            path: json["path"].text ?? "", workload: json["workload"].text ?? "",
+            number: UInt32(clamping: json["number"].integer ?? 0),
+            program: json["program"].text, host: host, isHere: false)
+    }
+}

@@ -1,0 +1,73 @@
+// One host's lines on their way to `DomainLogs`, and the place at which they go on after a break.
+
+import HostSupport
+import Workloads
+
+final class LogStream {
+    /// Nil for this one.
+    let host: String?
+    private var queue: ArraySlice<(line: OutputLine, origin: Int)> = []
+    /// When the last of them came.
+    private(set) var arrivedAt = 0
+    /// More lines are known to come at once.
+    var isBehind = true
+    var isWritten = false
+    var hasMissed = false
+    /// Whether its failure was told, and it hasn't answered since.
+    var hasFailed = false
+    /// For each of the host's numbers of an origin, the one among all hosts.
+    var origins: [Int] = []
+    /// The time of the newest line, and how many have it.
+    private var newest: (time: [UInt8], count: Int)?
+    /// Lines that come a second time.
+    private var repeated = 0
+
+    init(_ host: String?) { self.host = host }
+
+    var lines: ArraySlice<(line: OutputLine, origin: Int)> { queue }
+
+    func add(_ line: OutputLine, from number: Int) {
+        guard origins.indices.contains(number) else { return }
+        if queue.isEmpty { (queue, arrivedAt) = ([], monotonicMilliseconds()) }
+        queue.append((line, origins[number]))
+    }
+
+    func take() -> (line: OutputLine, origin: Int)? { queue.popFirst() }
+
+    /// - Parameter bytes: of `LogFrame.entries`.
+    func add(entries bytes: ArraySlice<UInt8>) {
+        isBehind = true
+        for entry in bytes.split(separator: UInt8(ascii: "\n")) {
+            let digits = entry.prefix(8).prefix { $0 != UInt8(ascii: " ") }
+            guard let number = Int(String(decoding: digits, as: UTF8.self)),
+                let line = OutputLine(entry.dropFirst(digits.count + 1))
+            else { continue }
+            if let time = newest?.time, time.elementsEqual(line.time) {
+                if repeated > 0 {
+                    repeated -= 1
+                    continue
+                }
+                newest?.count += 1
+            } else if newest?.time.lexicographicallyPrecedes(line.time) != false {
+                (newest, repeated) = ((Array(line.time), 1), 0)
+            }
+            add(line, from: number)
+        }
+    }
+
+    /// - Parameter state: of `LogFrame.pause`.
+    func pause(_ state: JSON) {
+        (isBehind, hasFailed, isWritten) = (false, false, state["written"].bool == true)
+        hasMissed = hasMissed || state["missed"].bool == true
+        if newest == nil { newest = state["time"].text.map { (Array($0.utf8), 0) } }
+    }
+
+    /// What is left of a selection for a new call.
+    func resuming(_ selection: LogSelection) -> LogSelection {
+        origins = []
+        guard let newest else { return selection }
+        var rest = selection
+        (rest.last, rest.since, repeated) = (nil, String(decoding: newest.time, as: UTF8.self), newest.count)
+        return rest
+    }
+}

@@ -1,0 +1,113 @@
+// The entries of this host's instances, in the order of their times.
+
+import HostSupport
+import Workloads
+
+struct MergedOutput {
+    private var readers: [OutputReader]
+    /// Those that had nothing more when they were asked last.
+    private var idle: Set<Int> = []
+    private var tail = TailCut()
+    private let filter: LogFilter?
+    /// What is older is passed over.
+    private let since: [UInt8]?
+    /// Nil for both streams.
+    private let only: OutputLine.Stream?
+
+    /// - Parameters:
+    ///   - last: how many lines of each workload at most; nil for all.
+    ///   - since: `2026-03-01T12:34:56`
+    init(
+        _ folders: [OutputFolder], last: Int?, since: [UInt8]?, only: OutputLine.Stream? = nil,
+        filter: LogFilter? = nil
+    ) {
+        (self.since, self.only, self.filter) = (since, only, filter)
+        readers = []
+        for folder in folders { add(folder) }
+        guard let last else { return }
+        var lines: [String: Int] = [:]
+        for index in readers.indices {
+            var reader = readers[index]
+            lines[reader.folder.workload, default: 0] += reader.skip(toLast: last, where: isWanted)
+            readers[index] = reader
+        }
+        tail = TailCut(keeping: last, of: lines)
+    }
+
+    /// It has the next number.
+    mutating func add(_ folder: OutputFolder) {
+        let second = since.flatMap {
+            WallClock.seconds(rfc3339: String(decoding: $0.prefix(19), as: UTF8.self) + "Z")
+        }
+        // The kernel's times of files lag a little.
+        readers.append(OutputReader(folder, filter: filter, since: second.map { $0 - 2 }))
+    }
+
+    private func isWanted(_ line: OutputLine) -> Bool {
+        let isOther = only != nil && line.stream != only && line.stream != .mesh
+        return !isOther && since.map(line.time.lexicographicallyPrecedes) != true
+    }
+
+    var hasMissed: Bool { readers.contains(where: \.hasMissed) }
+
+    /// Looks again at those that had nothing more.
+    mutating func wake() { idle = [] }
+
+    /// The next entry, and the number of its folder; nil where there is none now.
+    mutating func next() -> (line: OutputLine, folder: Int)? {
+        while let index = earliest(), let line = readers[index].take() {
+            if isWanted(line), tail.keeps(line, of: readers[index].folder.workload, from: index) {
+                return (line, index)
+            }
+        }
+        return nil
+    }
+
+    private mutating func earliest() -> Int? {
+        var best: Int?
+        for index in readers.indices where !idle.contains(index) {
+            if readers[index].next == nil, !readers[index].advance() {
+                idle.insert(index)
+            } else if let known = best, let time = readers[known].next?.time {
+                if readers[index].next?.time.lexicographicallyPrecedes(time) == true { best = index }
+            } else {
+                best = index
+            }
+        }
+        return best
+    }
+}
+
+/// Passes over all but the last lines of each workload.
+struct TailCut {
+    private var skipped: [String: Int] = [:]
+    /// By folder.
+    private var counts: [Int: LineCount] = [:]
+
+    init(keeping last: Int = 0, of lines: [String: Int] = [:]) {
+        skipped = lines.mapValues { $0 - last }.filter { $0.value > 0 }
+    }
+
+    mutating func keeps(_ line: OutputLine, of workload: String, from folder: Int) -> Bool {
+        guard !skipped.isEmpty, let before = skipped[workload] else { return true }
+        let left = before - counts[folder, default: LineCount()].add(line)
+        skipped[workload] = left > 0 ? left : nil
+        // The end of a run that ended the last of them is told.
+        return line.stream == .mesh && left <= 0
+    }
+}
+
+/// Counts the program's lines. One without an end, such as a prompt, has it where the program does.
+struct LineCount {
+    private var begun: Set<OutputLine.Stream> = []
+
+    /// - Returns: how many lines end with this entry.
+    mutating func add(_ line: OutputLine) -> Int {
+        guard line.stream != .mesh else {
+            defer { begun = [] }
+            return begun.count
+        }
+        if line.isWhole { begun.remove(line.stream) } else { begun.insert(line.stream) }
+        return line.isWhole ? 1 : 0
+    }
+}

@@ -1,0 +1,130 @@
+// Entries of a log as the text that they were: pieces of a line are joined, and lines of several streams stay whole.
+
+import HostSupport
+import Workloads
+
+package struct OutputPrinter {
+    package enum Form { case text, timestamps, json }
+
+    /// Where a line comes from: its folder's number, and its stream.
+    private struct Source: Hashable {
+        let folder: Int
+        let stream: OutputLine.Stream
+    }
+
+    private let form: Form
+    /// Whether both of its texts are for the same eyes.
+    private let isTerminal: Bool
+    /// Lines whose end hasn't come, with the time of their beginning.
+    private var parts: [Source: (time: ArraySlice<UInt8>, text: [UInt8])] = [:]
+    /// The one whose beginning has been printed already.
+    private var open: Source?
+    /// For standard output.
+    private(set) var text: [UInt8] = []
+    /// Mesh's own words, for standard error: the program's output stays as it was.
+    private(set) var remarks = ""
+
+    /// By folder.
+    private var origins: [LogOrigin] = []
+    /// Whether each line names its workload and host. Else it names its program, where there are several.
+    private let namesWorkloads: Bool
+    private var prefixes: [[UInt8]] = []
+
+    package init(_ form: Form, isTerminal: Bool = false, namesWorkloads: Bool = false) {
+        (self.form, self.isTerminal, self.namesWorkloads) = (form, isTerminal, namesWorkloads)
+    }
+
+    /// The folder with the next number.
+    mutating func add(_ origin: LogOrigin) {
+        origins.append(origin)
+        prefixes = []
+    }
+
+    private func origin(_ folder: Int) -> LogOrigin? {
+        origins.indices.contains(folder) ? origins[folder] : nil
+    }
+
+    private mutating func prefix(_ folder: Int) -> [UInt8] {
+        if prefixes.count != origins.count {
+            let isOneProject = Set(origins.map { $0.workload.prefix { $0 != "/" } }).count == 1
+            let names = origins.map { Table.visible($0.label(withNamespace: !isOneProject)) }
+            let width = names.map(\.count).max() ?? 0
+            let hasPrograms = Set(origins.compactMap(\.program)).count > 1
+            prefixes = zip(origins, names).map { origin, name in
+                let padded = name + String(repeating: " ", count: width - name.count)
+                return (namesWorkloads ? padded : hasPrograms ? origin.program : nil).map {
+                    Array("\($0) | ".utf8)
+                } ?? []
+            }
+        }
+        return prefixes.indices.contains(folder) ? prefixes[folder] : []
+    }
+
+    mutating func add(_ line: OutputLine, from folder: Int) {
+        let source = Source(folder: folder, stream: line.stream)
+        // What was cut off by the end has none of its own.
+        if line.stream == .mesh { flush() }
+        if line.stream == .mesh, form != .json {
+            if open != nil, isTerminal || form == .timestamps {
+                text.append(UInt8(ascii: "\n"))
+                open = nil
+            }
+            if form == .timestamps { remarks += String(decoding: line.time, as: UTF8.self) + " " }
+            let name =
+                (namesWorkloads ? origin(folder)?.label(withNamespace: true) : origin(folder)?.program).map {
+                    Table.visible($0) + " "
+                } ?? ""
+            remarks += "mesh: \(name)\(Table.visible(String(decoding: line.text, as: UTF8.self)))\n"
+            return
+        }
+        if line.isWhole, parts[source] == nil {
+            return print(line.text, since: line.time, source, isWhole: true)
+        }
+        parts[source, default: (line.time, [])].text += line.text
+        guard line.isWhole || parts[source]!.text.count > OutputPrinter.partBytesMaximum else { return }
+        let part = parts.removeValue(forKey: source)!
+        print(part.text[...], since: part.time, source, isWhole: line.isWhole)
+    }
+
+    /// Prints lines that have no end yet, such as a prompt.
+    mutating func flush() {
+        for (source, part) in parts.sorted(by: { $0.value.time.lexicographicallyPrecedes($1.value.time) }) {
+            print(part.text[...], since: part.time, source, isWhole: false)
+        }
+        parts = [:]
+    }
+
+    /// Takes what is to be written, and leaves nothing.
+    mutating func take() -> (text: [UInt8], remarks: String) {
+        defer { (text, remarks) = ([], "") }
+        return (text, remarks)
+    }
+
+    /// A longer line is printed in pieces.
+    private static let partBytesMaximum = 1 << 20
+
+    private mutating func print(
+        _ bytes: ArraySlice<UInt8>, since time: ArraySlice<UInt8>, _ source: Source, isWhole: Bool
+    ) {
+        if form == .json {
+            var members = [
+                JSON.Member(key: "time", value: .text(String(decoding: time, as: UTF8.self))),
+                JSON.Member(key: "stream", value: .text(source.stream.rawValue)),
+                JSON.Member(key: "text", value: .text(String(decoding: bytes, as: UTF8.self))),
+                JSON.Member(key: "whole", value: .bool(isWhole)),
+            ]
+            members += origin(source.folder)?.members(withWorkload: namesWorkloads) ?? []
+            text += "\(JSON.object(members))\n".utf8
+            return
+        }
+        if let open, open != source { text.append(UInt8(ascii: "\n")) }
+        if form == .timestamps, open != source {
+            text += time
+            text.append(UInt8(ascii: " "))
+        }
+        if open != source { text += prefix(source.folder) }
+        text += bytes
+        if isWhole { text.append(UInt8(ascii: "\n")) }
+        open = isWhole ? nil : source
+    }
+}

@@ -1,0 +1,123 @@
+// The figures of this machine, of all that its runner keeps, and the troubles of the domain. A workload that ends again and again
+// has no instance most of the time, and is counted here.
+
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package struct HostFigures {
+    private let paths: MeshPaths
+    /// Nil where none runs; none is started for this.
+    private let runner: RunnerClient?
+    let kept: [ManagedWorkload]
+    /// The last end of each instance.
+    private(set) var ends: [Slot: HistoryEntry] = [:]
+
+    package init(_ paths: MeshPaths) {
+        self.paths = paths
+        runner = try? RunnerClient(paths)
+        kept = (try? runner?.list()) ?? []
+        let slots = Dictionary(kept.map { ("\($0.workload) \($0.number)", $0.slot) }) { $1 }
+        guard !slots.isEmpty, let history = try? StoredHistory(paths, isWhole: false) else { return }
+        for entry in history.events.map(\.entry) where entry.kind == HistoryEntry.Kind.end.rawValue {
+            if let slot = slots["\(entry.name) \(entry.instance)"] { ends[slot] = entry }
+        }
+    }
+
+    private var troubles: [Trouble] { runner == nil ? [] : (try? StoredAlerts(paths))?.status.troubles ?? [] }
+
+    /// The member `machine` of `mesh top --json`.
+    var json: JSON {
+        let usage = HostUsage(diskOf: paths.state)
+        var reading = PressureWatch.Reading()
+        reading.read(memory: usage.memory, stalls: usage.stalls)
+        func number(_ value: UInt64) -> JSON { .number(Int(clamping: value)) }
+        return .object([
+            "host": .text(ImageHost.name(paths)), "processors": .number(HostUsage.processors),
+            "load_milli": .number(Int(HostUsage.load * 1_000)), "memory_bytes": number(reading.memoryTotal),
+            "memory_available_bytes": number(reading.memoryAvailable), "disk_bytes": number(usage.diskTotal),
+            "disk_free_bytes": number(usage.diskFree),
+        ])
+    }
+
+    /// A line about the machine of that JSON.
+    package static func line(_ machine: JSON) -> String {
+        func bytes(_ key: String) -> String { Amount.bytes(machine[key].integer) }
+        let load = (machine["load_milli"].integer ?? 0) / 100
+        let text =
+            "\(machine["host"].text ?? "?"): load \(load / 10).\(load % 10) on \(machine["processors"].integer ?? 0) processors, "
+            + "\(bytes("memory_available_bytes")) of \(bytes("memory_bytes")) memory available, "
+            + "\(bytes("disk_free_bytes")) of \(bytes("disk_bytes")) disk free"
+        return Table.visible(text) + "\n"
+    }
+
+    /// A line for each trouble of any host.
+    package var troubleLines: String { troubles.map { $0.line + "\n" }.joined() }
+
+    package var metrics: String {
+        guard let runner else { return "" }
+        var text = MetricLines()
+        let machine = json
+        func value(_ key: String) -> Double? { machine[key].integer.map(Double.init) }
+        text.add("mesh_host_disk_bytes", "Size of the disk of the state directory.", value("disk_bytes"))
+        text.add("mesh_host_disk_free_bytes", "Room on that disk.", value("disk_free_bytes"))
+        text.add("mesh_host_memory_bytes", "Memory of the machine.", value("memory_bytes"))
+        text.add(
+            "mesh_host_memory_available_bytes", "Memory that programs can still get.",
+            value("memory_available_bytes"))
+        let issuer = ((try? TrustFiles(paths)) ?? nil)?.issuer
+        text.add(
+            "mesh_host_certificate_end_timestamp_seconds", "When this host's certificate ends.",
+            issuer.map { Double($0.notAfter.seconds) })
+        if let hosts = try? DomainHosts(runner) {
+            for host in (try? hosts.all()) ?? [] {
+                text.add(
+                    "mesh_host_up", "Whether a host of the domain answers this one.", host.isAlive ? 1 : 0,
+                    ["host": host.hostStatus.host])
+            }
+            for work in (try? WaitingWork.all(hosts)) ?? [] {
+                text.add(
+                    "mesh_workload_waiting", "A workload of the domain that no living host runs.", 1,
+                    ["workload": "\(work.workload)"])
+            }
+        }
+        for trouble in troubles where trouble.host == machine["host"].text {
+            text.add(
+                "mesh_trouble", "A problem of this host, as alerts report it.", 1,
+                ["kind": trouble.kind.rawValue, "name": trouble.name])
+        }
+        for workload in kept where workload.state != .stopped { add(workload, to: &text) }
+        return text.text
+    }
+
+    private func add(_ kept: ManagedWorkload, to text: inout MetricLines) {
+        let labels: KeyValuePairs = ["workload": "\(kept.workload)", "number": "\(UInt64(kept.number) + 1)"]
+        let end = ends[kept.slot]
+        // A job that has ended isn't down.
+        let isUp = kept.state == .ended ? nil : kept.state == .running
+        text.add(
+            "mesh_workload_up", "Whether an instance that is to run does.", isUp.map { $0 ? 1 : 0 }, labels)
+        text.add(
+            "mesh_workload_restarts_total", "Starts after the first one.",
+            kept.nextRun == nil ? Double(kept.restarts) : nil, labels)
+        let health = kept.health.flatMap { $0.state == .starting ? nil : $0.state }
+        text.add(
+            "mesh_workload_healthy", "Whether it passes its health check.",
+            health.map { $0 == .healthy ? 1 : 0 }, labels)
+        text.add(
+            "mesh_workload_last_end_timestamp_seconds", "When its last run ended.",
+            end.map { Double($0.time.seconds) }, labels)
+        let code =
+            end?.details["exit_code"].flatMap { Double($0) }
+            ?? end?.details["signal"].flatMap { Double($0) }.map { 128 + $0 }
+        text.add("mesh_workload_last_exit_code", "Its exit code, or 128 and its signal.", code, labels)
+        guard let reason = end?.details["reason"] else { return }
+        text.add(
+            "mesh_workload_last_end_reason", "Why its last run ended.", 1,
+            ["workload": labels[0].value, "number": labels[1].value, "reason": reason])
+    }
+}

@@ -1,0 +1,103 @@
+// The figures of an instance's own program: its use against its limits, and its restarts, health and last end.
+
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package struct ProgramFigures {
+    /// The member `program` of an instance in `mesh top --json` and `mesh status --json`; null where nothing is known.
+    let json: JSON
+
+    init(_ json: JSON) { self.json = json }
+
+    /// - Parameter host: its runner's knowledge.
+    package init(_ instance: Instance, _ host: HostFigures) {
+        guard let launcher = instance.report["launcher_pid"].integer.flatMap({ Int32(exactly: $0) }),
+            instance.report["workload_pid"] != instance.report["sidecar_pid"],
+            FileBytes.read("/proc/\(launcher)/comm", limit: 64)?.starts(with: "mesh-launch".utf8) == true
+        else {
+            json = .null
+            return
+        }
+        func limit(_ amount: UInt64?) -> JSON {
+            amount.flatMap { $0 > 0 ? .number(Int(clamping: $0)) : nil } ?? .null
+        }
+        let (usage, limits) = (ProcessUsage(below: launcher, isExact: true), instance.configuration?.limits)
+        let kept = host.kept.first { $0.process == launcher }
+        let end = kept.flatMap { host.ends[$0.slot] }
+        json = .object([
+            "cpu_ms": .number(Int(clamping: usage.ticks * 1_000 / ProcessUsage.ticksPerSecond)),
+            "cpu_limit_milli": limit(limits?.processors),
+            "memory_bytes": .number(Int(clamping: usage.memory)),
+            "memory_limit_bytes": limit(limits?.memory),
+            "restarts": kept.map { .number(Int(clamping: $0.restarts)) } ?? .null,
+            "health": kept?.health.map { .text($0.state.rawValue) } ?? .null,
+            "last_end": end.map { .text($0.wording) } ?? .null,
+            "last_end_time": end.map { .text($0.time.rfc3339) } ?? .null,
+        ])
+    }
+
+    var isKnown: Bool { json != .null }
+    /// In seconds.
+    var processor: Double? { json["cpu_ms"].integer.map { Double($0) / 1_000 } }
+    var restarts: String { json["restarts"].integer.map(String.init) ?? "-" }
+    var health: String { json["health"].text ?? "-" }
+
+    /// `400 MB`, or `400 MB/537 MB` with a limit.
+    var memory: String {
+        Amount.bytes(json["memory_bytes"].integer)
+            + (json["memory_limit_bytes"].integer.map { "/" + Amount.bytes($0) } ?? "")
+    }
+
+    /// `/50` behind a percentage, where half a processor is the limit.
+    var processorLimit: String { json["cpu_limit_milli"].integer.map { "/\($0 / 10)" } ?? "" }
+
+    /// Lines for `mesh status NAME`.
+    var facts: [[String]] {
+        guard isKnown else { return [] }
+        let limit = json["cpu_limit_milli"].integer.map { ", at most \($0 / 10) % of a processor" } ?? ""
+        let end = json["last_end"].text.map { "\(json["last_end_time"].text ?? ""): \($0)" }
+        return [
+            ["memory", memory],
+            ["processor time", Amount.span(milliseconds: json["cpu_ms"].integer) + limit],
+            ["health", health], ["restarts", restarts], ["last end", end ?? "-"],
+        ].filter { $0[1] != "-" }
+    }
+
+    package var metrics: String {
+        var text = MetricLines()
+        func value(_ key: String, per unit: Double = 1) -> Double? {
+            json[key].integer.map { Double($0) / unit }
+        }
+        text.add(
+            "mesh_program_cpu_seconds_total", "Processor time of the program and its children.", processor)
+        text.add(
+            "mesh_program_cpu_limit_ratio", "Its limit, in processors.", value("cpu_limit_milli", per: 1_000))
+        text.add(
+            "mesh_program_memory_bytes", "Memory of the program and its children, without cached files.",
+            value("memory_bytes"))
+        text.add("mesh_program_memory_limit_bytes", "Its limit of memory.", value("memory_limit_bytes"))
+        return text.text
+    }
+}
+
+/// Samples in Prometheus' text, in any order; `PrometheusText.merged` sorts them into families.
+struct MetricLines {
+    private(set) var text = ""
+
+    /// Nothing for a value that isn't known.
+    mutating func add(
+        _ name: String, _ help: String, _ value: Double?, _ labels: KeyValuePairs<String, String> = [:]
+    ) {
+        guard let value else { return }
+        let number = Int(exactly: value).map(String.init) ?? "\(value)"
+        text += "# HELP \(name) \(help)\n# TYPE \(name) \(name.hasSuffix("_total") ? "counter" : "gauge")\n"
+        text +=
+            MetricSample(
+                name: name, labels: labels.map { ($0.key, PrometheusText.quoted($0.value)) }, value: number
+            ).text
+    }
+}

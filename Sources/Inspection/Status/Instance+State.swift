@@ -1,0 +1,58 @@
+import HostClient
+import HostSupport
+
+extension Instance {
+    /// `ready`, `waits` where its state does, `starting`, or why its sidecar says nothing.
+    var state: String {
+        switch status {
+        case .success(let report):
+            report["ready"].bool != true ? "starting" : isReady ? "ready" : "waits"
+        case .failure(.silent): "silent"
+        case .failure: "broken"
+        }
+    }
+
+    /// What is unusual about the policy that it decides by, or its mode; nil before the first policy.
+    var policyState: String? {
+        let policy = report["policy"]
+        guard let mode = policy["mode"].text else {
+            return policy["behind"].bool == true
+                ? "closed: the policy that its certificate names is missing" : nil
+        }
+        var parts = [mode, "\(policy["rules"].integer ?? 0) rules"]
+        if policy["conflict"].bool == true {
+            parts.append("two policies of this epoch: the stricter verdict holds")
+        }
+        if policy["behind"].bool == true {
+            parts.append("closed: a newer one that its certificate names is missing")
+        }
+        if policy["revoked"].bool == true { parts.append("its own certificate is revoked") }
+        if policy["freshness"].bool == true {
+            let left = policy["fresh_for_ms"].integer ?? 0
+            parts.append(left > 0 ? "fresh for \(left / 1000) s" : "closed: no fresh beacon")
+        }
+        return parts.joined(separator: ", ")
+    }
+
+    /// Seconds until the certificate ends; negative once it has.
+    package var certificateSecondsLeft: Int? {
+        report["certificate"]["not_after"].text.flatMap(WallClock.seconds(rfc3339:))
+            .map { $0 - WallClock.now() }
+    }
+
+    var certificateState: String {
+        guard let left = certificateSecondsLeft else { return "-" }
+        return left > 0 ? Amount.span(seconds: left) : "expired"
+    }
+
+    var asJSON: JSON {
+        switch status {
+        case .success(let report): report
+        case .failure(let failure):
+            .object([
+                "workload": .text(workload), "instance": .text(shortID), "ready": .bool(false),
+                "error": .text(failure.description),
+            ])
+        }
+    }
+}

@@ -1,0 +1,158 @@
+import HostClient
+import HostSupport
+
+/// The state of running instances, as `mesh status` shows it.
+package enum StatusReport {
+    package static func json(_ instances: [Instance], _ host: HostFigures) -> JSON {
+        .list(
+            instances.map { instance in
+                let program = ProgramFigures(instance, host)
+                return program.isKnown ? instance.asJSON.adding(["program": program.json]) : instance.asJSON
+            })
+    }
+
+    package static func text(_ instances: [Instance], _ host: HostFigures, isDetailed: Bool) -> String {
+        let programs = instances.map { ProgramFigures($0, host) }
+        let troubled = instances.filter { $0.stateTrouble?.stops == true || isDetailed }
+        return StatusReport.table(instances, programs) + (isDetailed ? "" : host.troubleLines)
+            + troubled.map(\.toldTrouble).joined()
+            + (isDetailed ? zip(instances, programs).map(StatusReport.details).joined() : "")
+    }
+
+    private static func table(_ instances: [Instance], _ programs: [ProgramFigures]) -> String {
+        let hasPrograms = programs.contains(where: \.isKnown)
+        var table = Table(
+            [
+                "WORKLOAD", "VERSION", "INSTANCE", "STATE", "DATAPATH", "SERVES", ">PEERS", ">FLOWS",
+                ">UP", "CERTIFICATE",
+            ] + (hasPrograms ? [">MEMORY", ">RESTARTS", "HEALTH"] : []))
+        for (instance, program) in zip(instances, programs) {
+            let report = instance.report
+            let serves = report["serves"].list.compactMap(\.text).joined(separator: ",")
+            table.add(
+                [
+                    instance.workload, report["version"].text ?? "-", instance.label, instance.state,
+                    report["datapath"].text ?? "-", serves.isEmpty ? "-" : serves,
+                    "\(report["peers"].list.count)", report["flows_open"].integer.map(String.init) ?? "-",
+                    Amount.span(seconds: report["uptime_seconds"].integer), instance.certificateState,
+                ] + (hasPrograms ? [program.memory, program.restarts, program.health] : []))
+        }
+        return table.text
+    }
+
+    private static func details(_ instance: Instance, _ program: ProgramFigures) -> String {
+        let report = instance.report
+        var facts = Table(["", ""])
+        facts.add(["identity", report["identity"].text ?? "-"])
+        facts.add(["instance", instance.id])
+        facts.add(["incarnation", report["incarnation"].integer.map(String.init) ?? "-"])
+        let processes = ["launcher", "sidecar", "workload"].compactMap { name in
+            report["\(name)_pid"].integer.map { "\(name) \($0)" }
+        }
+        facts.add(["processes", processes.joined(separator: ", ")])
+        for fact in program.facts { facts.add(fact) }
+        facts.add(["certificate until", report["certificate"]["not_after"].text ?? "-"])
+        let head = report["policy_head"]
+        let epochs = [
+            head["epoch"].integer.map { "epoch \($0)" }, head["hash"].text.map { String($0.prefix(16)) },
+            report["decision_epoch"].integer.map { "decision epoch \($0)" },
+        ]
+        facts.add(["policy", epochs.compactMap { $0 }.joined(separator: ", ")])
+        if let state = instance.policyState { facts.add(["", state]) }
+        if let address = report["address"].text {
+            facts.add(["address", "\(address), for workloads of the mesh alone"])
+        }
+        let egress = report["egress"].list.compactMap(\.text)
+        if !egress.isEmpty { facts.add(["may go out to", egress.joined(separator: ", ")]) }
+        facts.add(["directory", instance.folder])
+        // Facts have no titles: what remains of their line is its end.
+        return facts.text + published(report["published"].list) + channels(report)
+            + calls(report["calls"].list) + instances(report["calls"].list) + peers(report["peers"].list)
+    }
+
+    private static func published(_ entries: [JSON]) -> String {
+        guard !entries.isEmpty else { return "" }
+        var table = Table(["PUBLISHED", "TO", "FOR", "STATE", ">CLIENTS"])
+        for entry in entries {
+            let name = entry["protocol"].text ?? "?"
+            let address = entry["address"].text.map { $0.contains(":") ? "[\($0)]" : $0 } ?? "*"
+            let from = entry["from"].list.compactMap(\.text).joined(separator: ", ")
+            let callee = entry["workload"].text.map { $0 + ":" } ?? ""
+            let why =
+                entry["errno"].integer.map { errorText(Int32(clamping: $0)) } ?? entry["rule"].text ?? "?"
+            table.add([
+                "\(address):\(entry["port"].integer ?? 0)/\(name)", "\(callee)\(entry["to"].integer ?? 0)",
+                from.isEmpty ? "any client that reaches this host" : from,
+                entry["open"].bool == true ? "open" : "closed: \(why)",
+                "\(entry["clients"].integer ?? 0)",
+            ])
+        }
+        return "\n" + table.text
+    }
+
+    private static func channels(_ report: JSON) -> String {
+        let ends = [("to", report["publishes_to"].list), ("from", report["hears"].list)]
+        guard ends.contains(where: { !$0.1.isEmpty }) else { return "" }
+        var table = Table(["CHANNELS", ">MESSAGES", ">MISSED", ">DENIED"])
+        for (end, entries) in ends {
+            for entry in entries {
+                table.add([
+                    "\(end) \(entry["workload"].text ?? "?")", "\(entry["messages"].integer ?? 0)",
+                    "\(entry["missed"].integer ?? 0)", "\(entry["denied"].integer ?? 0)",
+                ])
+            }
+        }
+        return "\n" + table.text
+    }
+
+    private static func calls(_ calls: [JSON]) -> String {
+        guard !calls.isEmpty else { return "\nIts calls name nobody.\n" }
+        var table = Table(["CALLS", "STATE", "PORTS"])
+        for call in calls {
+            let verdicts = call["verdicts"].list.map { verdict in
+                "\(verdict["port"].integer ?? 0)/\(verdict["protocol"].text ?? "?") \(verdict["verdict"].text ?? "?")"
+            }
+            table.add([
+                call["target"].text ?? "?", call["state"].text ?? "-",
+                verdicts.isEmpty ? "-" : verdicts.joined(separator: ", "),
+            ])
+        }
+        return "\n" + table.text
+    }
+
+    /// Who takes the flows of its calls.
+    private static func instances(_ calls: [JSON]) -> String {
+        var table = Table([
+            "INSTANCE", "OF", "VERSION", "HOST", "ZONE", "NEAR", ">LATENCY", ">FLOWS", ">SHARE", "LEFT OUT",
+        ])
+        for call in calls {
+            let known = call["instances"].list
+            let all = known.reduce(0) { $0 + ($1["taken"].integer ?? 0) }
+            for one in known {
+                table.add([
+                    String((one["instance"].text ?? "?").prefix(8)), call["target"].text ?? "?",
+                    one["version"].text ?? "-", one["host"].text ?? "-", one["zone"].text ?? "-",
+                    one["near"].text ?? "-",
+                    one["latency_us"].integer.map { Amount.milliseconds(microseconds: $0) + " ms" } ?? "-",
+                    "\(one["flows"].integer ?? 0)",
+                    all > 0 ? "\((one["taken"].integer ?? 0) * 100 / all) %" : "-",
+                    one["left_out"].text.map { "it \($0)" } ?? "",
+                ])
+            }
+        }
+        return calls.contains { !$0["instances"].list.isEmpty } ? "\n" + table.text : ""
+    }
+
+    private static func peers(_ peers: [JSON]) -> String {
+        guard !peers.isEmpty else { return "" }
+        var table = Table(["PEER", "STATE", "ENDPOINT", ">FLOWS", "PATH"])
+        for peer in peers {
+            table.add([
+                peer["identity"].text ?? "?", peer["state"].text ?? "-", peer["endpoint"].text ?? "-",
+                peer["flows"].integer.map(String.init) ?? "-",
+                (peer["path"].text ?? "-") + (peer["obstacle"].text.map { ", since \($0)" } ?? ""),
+            ])
+        }
+        return "\n" + table.text
+    }
+}

@@ -1,0 +1,118 @@
+// The history of the domain, from the pages on this host's disk.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package struct StoredHistory {
+    package struct Event {
+        package let entry: HistoryEntry
+        /// The host that has recorded it.
+        package let recorder: String
+
+        /// The host that it is about.
+        package var host: String { entry.details["host"] ?? recorder }
+    }
+
+    /// The oldest first.
+    package private(set) var events: [Event] = []
+    /// Hosts whose programs' output this one can't read.
+    package private(set) var sealed: Set<String> = []
+    /// Pages that can't be read.
+    package private(set) var damaged: [String] = []
+
+    /// - Parameter isWhole: false for the events of this host alone.
+    package init(_ paths: MeshPaths, isWhole: Bool = true) throws(Complaint) {
+        guard access(paths.historyFolder, R_OK | X_OK) == 0 || errno == ENOENT else {
+            throw Complaint(
+                "the history in \(paths.historyFolder) can't be read: \(errorText(errno))",
+                fix: "run this as the user whose mesh it is")
+        }
+        let own = ImageHost.name(paths)
+        read(paths.ownHistoryFolder, of: own, nil)
+        let hosts = isWhole ? entries(of: paths.otherHistoriesFolder).filter { $0 != own } : []
+        let key = hosts.isEmpty ? nil : try? OperatorKey.own(paths)
+        for host in hosts {
+            read("\(paths.otherHistoriesFolder)/\(host)", of: host, key.map { SealKey(of: $0.key) })
+        }
+        events.sort { ($0.entry.time, $0.recorder) < ($1.entry.time, $1.recorder) }
+    }
+
+    private mutating func read(_ folder: String, of host: String, _ reader: SealKey?) {
+        // An entry that has moved to another page may be in both for a moment.
+        var found: [HistoryEntry.Identity: HistoryEntry] = [:]
+        for name in entries(of: folder) where Int(name) != nil {
+            let bytes = FileBytes.read("\(folder)/\(name)", limit: Limits.sharedPageBytesMaximum)
+            guard var page = bytes.flatMap(HistoryPage.init(canonical:)) else {
+                damaged.append("\(folder)/\(name)")
+                continue
+            }
+            page.open(by: reader)
+            if page.isSealed { sealed.insert(host) }
+            for entry in page.entries where found[entry.identity]?.count ?? 0 < entry.count {
+                found[entry.identity] = entry
+            }
+        }
+        events += found.values.map { Event(entry: $0, recorder: host) }
+    }
+}
+
+extension ImageHost {
+    /// This host's name in its domain, or else that of the machine.
+    package static func name(_ paths: MeshPaths) -> String {
+        ownName(paths) ?? WorkloadName.hostLabel(HostUsage.machineName)
+    }
+}
+
+extension StoredHistory.Event {
+    /// Whether a name, `NAMESPACE/NAME`, `NAMESPACE/*` or a namespace means its workload.
+    package func isAbout(_ text: String) -> Bool {
+        let name = MeshNames.dashed(text)
+        let space = name.hasSuffix("/*") ? String(name.dropLast(2)) : name
+        return !entry.name.isEmpty
+            && (entry.name == name || entry.name.hasSuffix("/" + name) || entry.name.hasPrefix(space + "/"))
+    }
+
+    package var text: String {
+        entry.wording
+            + (entry.count < 2
+                ? ""
+                : entry.first == entry.time
+                    ? " (\(entry.count) times)" : " (\(entry.count) times since \(entry.first.shortText))")
+    }
+
+    package var json: JSON {
+        var details = entry.details.mapValues { JSON.text($0) }
+        for key in ["exit_code", "signal"] {
+            details[key] = entry.details[key].flatMap { Int($0) }.map { .number($0) }
+        }
+        details["host"] = nil
+        if host != recorder { details["recorded_by"] = .text(recorder) }
+        if !entry.output.isEmpty {
+            details[entry.kind == HistoryEntry.Kind.end.rawValue ? "last_words" : "output"] = .text(
+                entry.output)
+        }
+        if ["start", "end", "health"].contains(entry.kind) {
+            details["instance"] = .number(Int(entry.instance) + 1)
+        }
+        if entry.count > 1 {
+            (details["count"], details["first"]) = (.number(Int(entry.count)), .text(entry.first.rfc3339))
+        }
+        return .object([
+            "time": .text(entry.time.rfc3339), "name": entry.name.isEmpty ? .null : .text(entry.name),
+            "host": .text(host), "kind": .text(entry.kind), "text": .text(text),
+            "details": .object(
+                details.sorted { $0.key < $1.key }.map { JSON.Member(key: $0.key, value: $0.value) }),
+        ])
+    }
+}
+
+extension WallTime {
+    /// To the second.
+    package var shortText: String { WallClock.rfc3339(Int(seconds)) }
+}

@@ -1,0 +1,54 @@
+// One host's rows of `mesh top`, each with its rates since the look before.
+
+import HostClient
+import HostSupport
+import Workloads
+
+package struct TopWatch {
+    package static let titles = [
+        "WORKLOAD", "INSTANCE", "STATE", ">PEERS", ">FLOWS", ">OPENED/S", ">SENT/S", ">RECEIVED/S",
+        ">DENIED", ">CUT", ">CPU%", ">MEMORY", ">RESTARTS", "HEALTH", ">SIDECAR%", ">SIDECAR", "RECORDS",
+    ]
+
+    private let reports: HostReports
+    private let workload: String?
+    private var before: [String: TopSample] = [:]
+
+    package init(paths: MeshPaths, workload: String?, covers: @escaping (String) -> Bool = { _ in true }) {
+        (reports, self.workload) = (HostReports(paths: paths, covers: covers), workload)
+    }
+
+    package mutating func report() throws(Complaint) -> JSON {
+        let samples = try TopSample.all(in: reports.paths).filter { sample in
+            reports.isShown(sample.instance.workload, named: workload != nil)
+                && workload.map(sample.instance.isCalled) ?? true
+        }
+        let rows = samples.map { sample in
+            JSON.object(zip(TopWatch.titles, cells(sample)).map { JSON.Member(key: $0, value: .text($1)) })
+        }
+        before = Dictionary(samples.map { ($0.instance.id, $0) }) { $1 }
+        let host = HostFigures(reports.paths)
+        return .object([
+            "machine": host.json, "troubles": .text(host.troubleLines), "rows": .list(rows),
+            "instances": .list(samples.map { $0.json(since: nil) }),
+        ])
+    }
+
+    private func cells(_ sample: TopSample) -> [String] {
+        let rates = sample.rates(since: before[sample.instance.id])
+        return [
+            sample.instance.workload, sample.instance.label, sample.instance.state, "\(sample.peers)",
+            "\(sample.flowsOpen)", TopWatch.decimal(rates.opened), Amount.bytes(Int(rates.sent)),
+            Amount.bytes(Int(rates.received)), "\(sample.denied)", "\(sample.cut)",
+            rates.programProcessor.map { TopWatch.decimal($0 * 100) + sample.program.processorLimit } ?? "-",
+            sample.program.memory, sample.program.restarts, sample.program.health,
+            TopWatch.decimal(rates.processor * 100), Amount.bytes(sample.memory),
+            sample.isPressed ? "PRESSED" : sample.recordsLost > 0 ? "\(sample.recordsLost) lost" : "kept",
+        ]
+    }
+
+    private static func decimal(_ value: Double) -> String {
+        let tenths = Int((max(0, min(value, 1e12)) * 10).rounded())
+        return "\(tenths / 10).\(tenths % 10)"
+    }
+}

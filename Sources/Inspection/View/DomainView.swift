@@ -1,0 +1,168 @@
+// The other hosts that a verb asks, and what it says of those that it couldn't ask.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Workloads
+
+/// The hosts that a question is for; all of the domain by default.
+package struct HostSelection {
+    let local: Bool
+    let host: String?
+
+    package init(local: Bool = false, host: String? = nil) {
+        self.local = local
+        self.host = host
+    }
+}
+
+package struct DomainView {
+    package let paths: MeshPaths
+    /// Nil where this host alone is meant.
+    package private(set) var domain: DomainHosts?
+    /// The statuses of all hosts that are meant, this one's too.
+    package private(set) var known: [DomainHosts.Host] = []
+    package private(set) var own = ""
+    package private(set) var includesOwn = true
+    /// The other hosts that are asked.
+    package private(set) var hosts: [String] = []
+    /// For standard error.
+    package private(set) var warning = ""
+    package private(set) var exitCode: Int32 = 0
+    /// The workloads of the domain, and those that other hosts keep for themselves.
+    package private(set) var shared: Set<WorkloadName> = []
+
+    /// - Parameter isHere: whether a name that no other host is known to have is one of this host's.
+    package init(
+        _ options: HostSelection, _ paths: MeshPaths, about name: String? = nil,
+        isHere: () -> Bool = { false }
+    ) throws {
+        try self.init(knowing: options, paths)
+        let meant = name.map(workloads(called:))
+        if options.host == nil, meant?.isEmpty == true, isHere() { return }
+        choose(for: meant ?? [])
+    }
+
+    /// Knows the domain, and has chosen no host yet.
+    ///
+    /// - Parameter hosts: the caller's connection to the runner, where it has one.
+    package init(knowing options: HostSelection, _ paths: MeshPaths, by hosts: DomainHosts? = nil) throws {
+        self.paths = paths
+        guard !options.local else { return }
+        if let domain = hosts ?? DomainHosts.running(paths) {
+            let list = try domain.placed()
+            (self.domain, known, own) = (domain, try domain.all(), list.host)
+            shared = Set(
+                list.works.map(\.workload)
+                    + known.filter { $0.hostStatus.host != own }.flatMap(\.hostStatus.details.own))
+        }
+        guard let host = options.host?.lowercased() else { return }
+        includesOwn = host == ImageHost.ownName(paths)
+        let names = known.map(\.hostStatus.host).sorted()
+        guard includesOwn || names.contains(host) else {
+            throw Complaint(
+                "no host \"\(host)\" runs work of this domain",
+                fix: names.isEmpty ? "see mesh hosts" : "use one of: \(names.joined(separator: ", "))")
+        }
+        known.removeAll { $0.hostStatus.host != host }
+    }
+
+    /// Of those that are shared: NAME or NAMESPACE/NAME, also with an instance's number.
+    package func workloads(called text: String) -> [WorkloadName] {
+        let name = MeshNames.dashed(InstanceName(text).workload)
+        return shared.filter { $0.description == name || $0.name == name }.sorted()
+    }
+
+    /// - Parameter workloads: empty where the question is about all, or about a name that no host is known to have.
+    package mutating func choose(for workloads: [WorkloadName]) {
+        guard let domain else { return }
+        let others = known.filter { $0.hostStatus.host != own }
+        if known.isEmpty {
+            note("this host doesn't hear the others yet, so only its own part is shown; see mesh hosts")
+        }
+        guard !others.isEmpty else { return }
+        guard domain.key != nil, workloads.isEmpty || workloads.contains(where: domain.mayOperate) else {
+            let subject = workloads.first.map { " for \($0)" } ?? ""
+            let advice = OperatingHosts.advice(paths, or: "mesh trust operator-key")
+            if !includesOwn { exitCode = 1 }
+            return note("other hosts aren't asked, since this one has no operator's key\(subject); \(advice)")
+        }
+        for other in others {
+            if other.hostStatus.details.instances == nil {
+                let isConcerned = other.hostStatus.claims.keys.contains {
+                    workloads.isEmpty || workloads.contains($0.workload)
+                }
+                if isConcerned {
+                    note(
+                        "\(other.hostStatus.host) runs an earlier release, and can't be asked; type this there"
+                    )
+                }
+            } else if other.isAlive {
+                hosts.append(other.hostStatus.host)
+            } else {
+                fail(other.hostStatus.host, .silence)
+            }
+        }
+        hosts.sort()
+    }
+
+    package func isLost(_ host: String) -> Bool {
+        known.contains { $0.hostStatus.host == host && !$0.isAlive }
+    }
+
+    package mutating func fail(_ host: String, _ complaint: Complaint) {
+        exitCode = 1
+        note(
+            complaint == .silence
+                ? "\(host) doesn't answer, so its part is missing; \(complaint.fix)" : "\(host): \(complaint)"
+        )
+    }
+
+    private mutating func note(_ text: String) { warning += Table.visible("mesh: \(text)") + "\n" }
+
+    /// For verbs that go on.
+    package mutating func tellWarning() {
+        StandardError.write(warning)
+        warning = ""
+    }
+
+    /// Each host's answer; this host's comes first, and has no name.
+    package mutating func gather(_ query: HostQuery) throws -> [(host: String?, report: JSON)] {
+        let first = includesOwn ? [(String?.none, try HostReports(paths: paths).answer(query))] : []
+        return try first + gatherOthers(query).map { ($0.host, $0.report) }
+    }
+
+    package mutating func gatherOthers(_ query: HostQuery) throws -> [(host: String, report: JSON)] {
+        guard let calls = try call(query) else { return [] }
+        var reports: [(host: String, report: JSON)] = []
+        while !calls.open.isEmpty {
+            for (host, event) in calls.events(of: calls.open) {
+                if case .failed(let complaint) = event { fail(host, complaint) }
+                if case .bytes(let bytes) = event { reports.append((host, JSON(parsing: bytes) ?? .null)) }
+            }
+        }
+        return reports.sorted { $0.host < $1.host }
+    }
+
+    /// Nil where no other host is asked.
+    ///
+    /// - Parameter lasts: hosts that are silent now are called, too, once they are back.
+    package func call(_ query: HostQuery, lasts: Bool = false) throws -> HostCalls? {
+        let silent = known.filter {
+            lasts && exitCode != 0 && !$0.isAlive && $0.hostStatus.details.instances != nil
+        }.map(\.hostStatus.host)
+        guard !(hosts + silent).isEmpty else { return nil }
+        let calls = try HostCalls(hosts + silent, paths)
+        for host in hosts { calls.start(query, at: host) }
+        return calls
+    }
+
+    /// The answer, with the hosts that are missing from it.
+    package func completing(_ answer: Answer) -> Answer {
+        Answer(
+            text: answer.text, exitCode: answer.exitCode == 0 ? exitCode : answer.exitCode,
+            warning: answer.warning + warning)
+    }
+}

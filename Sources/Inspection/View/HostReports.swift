@@ -1,0 +1,151 @@
+// One host's part of an answer, in the same form for the command that is typed here and for other hosts.
+
+import HostClient
+import HostSupport
+import Primitives
+import SidecarProtocol
+import Workloads
+
+package struct HostReports {
+    package let paths: MeshPaths
+    /// Whether the caller may know of a workload, `NAMESPACE/NAME`.
+    package var covers: (String) -> Bool
+
+    package init(paths: MeshPaths, covers: @escaping (String) -> Bool = { _ in true }) {
+        self.paths = paths
+        self.covers = covers
+    }
+
+    package func answer(_ query: HostQuery) throws -> JSON {
+        switch query.kind {
+        case .flows: return openFlows(of: try instances(query.name))
+        case .endedFlows:
+            return endedFlows(in: records(query.name), last: query.details["last"].integer ?? 100)
+        case .refusals: return try refusals(of: query.name)
+        case .edges: return try edges(in: records(nil))
+        case .status:
+            let found = try instances(query.name, withCarriers: true)
+            let host = HostFigures(paths)
+            return .object([
+                "instances": StatusReport.json(found, host), "ready": .bool(found.allSatisfy(\.isReady)),
+                "text": .text(StatusReport.text(found, host, isDetailed: query.name != nil)),
+            ])
+        case .ends:
+            let name = query.name ?? ""
+            let found = try instances(nil).filter { $0.isCalled(name) }
+            return .object([
+                "ends": .list(HostReports.told(by: found)), "ended": .list(lastRights(of: name)),
+            ])
+        case .logs, .watch, .top, .exec, .run, .upgrade: throw HostMessage.unexpected
+        }
+    }
+
+    /// The workloads that carry the question itself are left out, unless they are asked for.
+    package func isShown(_ workload: String, named: Bool) -> Bool {
+        covers(workload) && (named || !HostSocket.isCarrier(workload))
+    }
+
+    private func instances(_ name: String?, among all: [Instance]? = nil, withCarriers: Bool = false)
+        throws(Complaint) -> [Instance]
+    {
+        let instances = if let all { all } else { try Instance.all(in: paths) }
+        return instances.filter {
+            isShown($0.workload, named: withCarriers || name != nil) && name.map($0.isCalled) ?? true
+        }
+    }
+
+    func records(_ name: String?, among all: [StoredRecords]? = nil) -> [StoredRecords] {
+        (all ?? StoredRecords.all(in: paths)).filter {
+            isShown($0.workload, named: name != nil) && name.map($0.isCalled) ?? true
+        }
+    }
+
+    /// Whether a workload of this name runs here, or has left records.
+    package func knows(_ name: String) -> Bool {
+        !records(name).isEmpty || (try? instances(name).isEmpty) == false
+    }
+
+    // MARK: Flows
+
+    private func openFlows(of instances: [Instance]) -> JSON {
+        let silent = instances.filter { (try? $0.status.get()) == nil }
+        return .object([
+            "flows": .list(
+                Flow.live(of: instances).map { $0.flow.json(toldBy: $0.instance.workload, $0.instance.id) }),
+            "silent": .list(silent.map { .text("\($0.workload) (\($0.label))") }),
+        ])
+    }
+
+    /// The last record of each flow that has ended.
+    private func endedFlows(in files: [StoredRecords], last: Int) -> JSON {
+        var found: [JSON] = []
+        for file in files where found.count < last {
+            found += file.tail(bytes: HostReports.tailBytes).filter {
+                ["close", "denied", "refused"].contains($0.event)
+            }
+            .map { $0.json(toldBy: file.workload, file.instance) }
+        }
+        return .object(["flows": .list(Flow.newest(last, of: found))])
+    }
+
+    /// - Parameter files: of records.
+    package func edges(in files: [StoredRecords]) throws(Complaint) -> JSON {
+        var table = EdgeTable()
+        let unread = files.forEachLine { _, line in table.add(line) }
+        for (_, flow) in Flow.live(of: try instances(nil)) {
+            flow.json.bytes.withUnsafeBytes { table.add($0, isLive: true) }
+        }
+        return table.report.adding(["unread": .list(unread.map(JSON.text))])
+    }
+
+    // MARK: Refusals
+
+    private func refusals(of name: String?) throws(Complaint) -> JSON {
+        let (kept, running) = (StoredRecords.all(in: paths), try Instance.all(in: paths))
+        let (files, instances) = (records(name, among: kept), try instances(name, among: running))
+        var refusals = RefusalList()
+        for file in files {
+            for flow in file.tail(bytes: HostReports.tailBytes) { refusals.add(flow, from: file) }
+        }
+        if let name {
+            for file in records(nil, among: kept).filter({ !$0.isCalled(name) }).prefix(
+                HostReports.callersMaximum)
+            {
+                refusals.add(callsTo: name, from: file, bytes: HostReports.tailBytes / 8)
+            }
+        }
+        for instance in try self.instances(nil, among: running) { refusals.count(instance) }
+        return .object([
+            "known": .bool(!files.isEmpty || !instances.isEmpty),
+            "refusals": .list(refusals.all.prefix(2_000).map(\.report)),
+            "states": .list(instances.compactMap(\.troubleJSON)),
+            "text": .text(instances.map(\.toldTrouble).joined()),
+        ])
+    }
+
+    private func lastRights(of name: String) -> [JSON] {
+        let workloads = Set(
+            StoredRecords.all(in: paths).filter { covers($0.workload) && $0.isCalled(name) }.map(\.workload))
+        return workloads.sorted().compactMap { workload in
+            (try? FileContent.read(paths.rightsFile(workload), atMost: 1 << 20)).map { .text($0.hex) }
+        }
+    }
+
+    /// Of each file: some hundred records.
+    private static let tailBytes = 1 << 18
+    /// Files of other workloads that are searched for calls to the named one, the last written first.
+    private static let callersMaximum = 64
+
+    /// One for each instance, as `ExplainedEnd` reads it.
+    package static func told(by instances: [Instance]) -> [JSON] {
+        let configurations = AdminClient.ask(instances.map { ($0.socket, .get("/config")) })
+        let certificates = AdminClient.ask(instances.map { ($0.socket, .get("/certificates")) })
+        return instances.indices.map { index in
+            .object([
+                "instance": .text(instances[index].id), "status": instances[index].report,
+                "config": (try? configurations[index].get())?.json ?? .null,
+                "leaf": (try? certificates[index].get())?.json?["leaf"] ?? .null,
+            ])
+        }
+    }
+}

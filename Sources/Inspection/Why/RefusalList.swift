@@ -1,0 +1,86 @@
+// Refusals, each once however often it came.
+
+import HostClient
+import HostSupport
+import Identity
+import Workloads
+
+package struct RefusalList {
+    private struct Key: Hashable {
+        var workload: String
+        var direction: String
+        var source: String
+        var tried: String
+        var rule: String
+    }
+
+    /// Of one instance: records of it, and what its sidecar has counted.
+    private struct Tally {
+        var records = 0
+        var counted = 0
+    }
+
+    private var found: [Key: ToldRefusal] = [:]
+    private var tallies: [Key: [String: Tally]] = [:]
+
+    package init() {}
+
+    package mutating func add(_ flow: Flow, from file: StoredRecords) {
+        guard ["denied", "refused", "repeated"].contains(flow.event) else { return }
+        var refusal = ToldRefusal(workload: file.workload, record: flow, time: flow.json["time"].text ?? "")
+        let key = Key(
+            workload: file.workload, direction: flow.json["direction"].text ?? "",
+            source: flow.json["src"]["identity"].text ?? "", tried: refusal.tried, rule: refusal.rule)
+        refusal.isForeseen =
+            found[key]?.isForeseen != false && flow.event == "denied" && flow.json["tried"] == .null
+            && flow.json["flow_id"] == .null && refusal.name("src") != nil && refusal.name("dst") != nil
+        if refusal.time >= found[key]?.time ?? "" { found[key] = refusal }
+        found[key]?.isForeseen = refusal.isForeseen
+        var tally = tallies[key]?[file.instance] ?? Tally()
+        tally.records += flow.event == "repeated" ? 0 : 1
+        tally.counted = max(tally.counted, flow.json["count"].integer ?? 0)
+        tallies[key, default: [:]][file.instance] = tally
+    }
+
+    /// Adds the refusals that callers have on record of one callee.
+    mutating func add(callsTo callee: String, from file: StoredRecords, bytes: Int) {
+        let name = MeshNames.dashed(callee)
+        for flow in file.tail(bytes: bytes) {
+            guard let called = ToldRefusal(workload: file.workload, record: flow, time: "").name("dst"),
+                called.name == name || called.description == name
+            else { continue }
+            add(flow, from: file)
+        }
+    }
+
+    /// Adds what the sidecar of an instance that runs has counted since.
+    package mutating func count(_ instance: Instance) {
+        for entry in instance.report["refusals"].list {
+            for key in found.keys
+            where key.workload == instance.workload && key.tried == entry["tried"].text
+                && key.rule == entry["rule"].text && tallies[key]?[instance.id] != nil
+            {
+                tallies[key]?[instance.id]?.counted = entry["count"].integer ?? 0
+                let last = max(found[key]?.time ?? "", entry["last"].text ?? "")
+                found[key]?.time = last
+            }
+        }
+    }
+
+    /// The newest first.
+    package var all: [ToldRefusal] {
+        found.map { key, refusal in
+            var refusal = refusal
+            refusal.count = (tallies[key] ?? [:]).values.reduce(0) { $0 + max($1.records, $1.counted) }
+            return refusal
+        }.sorted { ($0.time, $0.tried) > ($1.time, $1.tried) }
+    }
+
+    /// The newest first. Where both ends have a refusal on record, the caller's stands for it.
+    package static func toldOnce(_ refusals: [ToldRefusal]) -> [ToldRefusal] {
+        let callers = Set(refusals.lazy.filter(\.isOutbound).map(\.ends))
+        return refusals.filter { $0.isOutbound || !callers.contains($0.ends) }.sorted {
+            ($0.time, $0.tried) > ($1.time, $1.tried)
+        }
+    }
+}

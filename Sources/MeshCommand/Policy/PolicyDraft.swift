@@ -1,0 +1,89 @@
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import SystemIO
+import Workloads
+
+/// A policy that is about to follow those that are held.
+struct PolicyDraft {
+    let key: PolicyKey
+    let held: [SignedPolicy]
+    var document: PolicyDocument
+    /// As it was before the command's own change.
+    private var former: PolicyDocument?
+    /// What was left out of it, since its time is over.
+    private(set) var dropped: [String] = []
+
+    /// Begins from all that is held, or from one that only takes away where there is none.
+    init(following paths: MeshPaths) throws(Complaint) {
+        key = try PolicyKey.installed(paths)
+        held = try HeldPolicy.all(paths)
+        document =
+            PolicyDocument.joined(held)
+            ?? PolicyDocument(
+                trustDomain: key.bundle.id, epoch: 0, issuedAt: KeyFiles.now(), mode: .enforce,
+                unmatched: .configs)
+        advance()
+        dropWhatIsOver()
+        former = document
+    }
+
+    /// Takes a file's content, in place of what is in force.
+    init(_ file: CompiledPolicyFile, following paths: MeshPaths) throws(Complaint) {
+        key = try PolicyKey.installed(paths)
+        held = try HeldPolicy.all(paths)
+        let epoch = held.first?.head.epoch ?? 0
+        document = file.document(of: key.bundle.id, epoch: epoch, at: KeyFiles.now())
+        advance()
+    }
+
+    private mutating func advance() {
+        document.issuedAt = held.reduce(KeyFiles.now()) { max($0, $1.document.issuedAt) }
+    }
+
+    /// What ended by itself changes nothing by being left out, and would be refused.
+    private mutating func dropWhatIsOver() {
+        let now = document.issuedAt
+        document.locks.removeAll { $0.until <= now }
+        func isOver(_ rule: PolicyRule) -> Bool { (rule.window.notAfter ?? .distantFuture) <= now }
+        dropped = (document.rules + document.channelRules).filter(isOver).map(\.name)
+        document.rules.removeAll(where: isOver)
+        document.channelRules.removeAll(where: isOver)
+    }
+
+    func signed() throws(Complaint) -> SignedPolicy {
+        var document = document
+        let isSame = former.map { document.hasRules(of: $0) } ?? false
+        document.follow(held, rulesSince: isSame ? nil : WallTime.current())
+        do throws(PolicyError) {
+            return try document.signed(by: key.key, certificate: key.certificate)
+        } catch {
+            throw Complaint("the policy can't be signed: \(error)", fix: "correct it; nothing has changed")
+        }
+    }
+
+    /// What the operator should know of it besides.
+    var notes: [String] {
+        let over =
+            dropped.isEmpty ? [] : ["left out, since they have expired: \(dropped.joined(separator: ", "))"]
+        return over + joins
+    }
+
+    /// Of policies that were signed apart the rules of one file hold.
+    private var joins: [String] {
+        let held = held.standing
+        guard held.count > 1 else { return [] }
+        let joined = ["it takes the place of \(held.count) policies that were signed apart"]
+        guard let former = former ?? PolicyDocument.joined(held) else { return joined }
+        let lost = held.filter { !$0.document.hasRules(of: former) }
+        return joined
+            + lost.map { policy in
+                let names = (policy.document.rules + policy.document.channelRules).map(\.name)
+                return
+                    "the rules of epoch \(policy.head.epoch), by the key \(policy.certificate.signingKey.keyID.hex),"
+                    + " hold no more: \(names.isEmpty ? "none" : names.joined(separator: ", "))"
+            }
+    }
+}

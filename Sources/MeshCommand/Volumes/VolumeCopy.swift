@@ -1,0 +1,42 @@
+import ArgumentParser
+import HostClient
+import HostSupport
+
+struct VolumeCopy: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "copy", abstract: "Renew the copies of a volume now.",
+        discussion: """
+            For a service with copies: in its file, whose copies are otherwise renewed each minute.
+
+            Exit codes: 0 all copies are new; 1 failed.
+            """)
+
+    @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it.") var volume: String
+    @OptionGroup var options: ReportOptions
+
+    func answer() throws -> Answer {
+        let hosts = try DomainHosts.needed(options.place.value)
+        let group = try hosts.group(withVolume: volume)
+        guard group.copies > 1 else {
+            throw Complaint(
+                "\(group.title) has no copies", fix: "write copies: 2 into its file, in compose under x-mesh")
+        }
+        guard !group.home.isEmpty else {
+            throw Complaint(
+                "no other host can keep a copy of \(group.title)'s data", fix: "add one by mesh invite")
+        }
+        let link = try Complaint.at(group.home) { try HostLink(to: group.home, options.place.paths) }
+        guard
+            case .renewed(let holders, _, let pause) = try link.ask(
+                .renew(volume: group.volumes[0], to: "", isLast: false))
+        else { throw HostMessage.unexpected }
+        let facts = JSON.object([
+            "volumes": .list(group.volumes.map { .text($0) }), "hosts": .list(holders.map { .text($0) }),
+            "pause_ms": .number(Int(clamping: pause)), "done": .bool(true),
+        ])
+        let text =
+            "\(group.volumes.joined(separator: ", ")): copied to \(holders.joined(separator: ", ")), with "
+            + (pause == 0 ? "no pause" : "a pause of \(pause) ms")
+        return Answer(text: (options.json ? "\(facts)" : Table.visible(text)) + "\n")
+    }
+}

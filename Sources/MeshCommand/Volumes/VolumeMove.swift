@@ -1,0 +1,49 @@
+import ArgumentParser
+import HostClient
+import HostSupport
+import Placement
+import Volumes
+import Workloads
+
+struct VolumeMove: Verb {
+    static let configuration = CommandConfiguration(
+        commandName: "move", abstract: "Move a volume to another host, with its service.",
+        discussion: """
+            The service runs while its data is copied, and stops for the last changes. Its other volumes go with it, and so \
+            do services that share them. Exit codes: 0 it runs there; 1 failed.
+            """)
+
+    @Argument(help: "NAME or NAMESPACE/NAME, as mesh volume list shows it.") var volume: String
+    @Argument(help: ArgumentHelp("As mesh hosts lists it.", valueName: "host")) var host: String
+    @OptionGroup var options: ReportOptions
+
+    func answer() throws -> Answer {
+        let hosts = try DomainHosts.needed(options.place.value)
+        let group = try hosts.group(withVolume: volume)
+        let hostStatus = try HostDuty.hostStatus(of: host, hosts)
+        var outcome = "is on \(host) already"
+        if hosts.scope == .domain, group.home != host {
+            guard group.candidates(among: try hosts.all()).contains(host), hostStatus.duty == .open else {
+                throw Complaint(
+                    "\(host) can't have \(group.title): \(try VolumeMove.objection(hostStatus, group, hosts))",
+                    fix: "name another host")
+            }
+            outcome = try GroupMove(group, to: host, hosts).carryOut()
+        }
+        let facts = JSON.object([
+            "volumes": .list(group.volumes.map { .text($0) }),
+            "workloads": .list(group.workloads.map { .text($0) }),
+            "host": .text(host), "done": .bool(true), "outcome": .text(outcome),
+        ])
+        return Answer(text: (options.json ? "\(facts)" : Table.visible("\(group.title): \(outcome)")) + "\n")
+    }
+
+    static func objection(_ hostStatus: HostStatus, _ group: VolumeGroup, _ hosts: DomainHosts) throws
+        -> String
+    {
+        if try !HostDuty.isAlive(hostStatus.host, hosts) { return "it doesn't answer" }
+        if !hostStatus.details.copiesVolumes { return "its release of mesh doesn't move volumes" }
+        return group.fits(hostStatus)
+            ? "it is \(hostStatus.duty.rawValue)" : "the service's hosts: leaves it out"
+    }
+}

@@ -1,0 +1,69 @@
+// Which topics the sidecars of a host listen to, as other hosts are told of it.
+//
+// A Bloom filter: each topic sets four of 1,024 bits, so that any number of them fits the announcement of a host. Its
+// reader never misses a topic that is listened to, and takes some others for one: of a hundred, where the host listens to
+// a hundred. A topic's id is a keyed hash already, and so chooses its bits itself.
+
+import Identity
+import Primitives
+import SidecarProtocol
+
+package struct HostTopics: Hashable, Sendable {
+    private var words: [UInt64]
+
+    package init() { words = [UInt64](repeating: 0, count: HostTopics.wordCount) }
+
+    package init(_ topics: some Sequence<TopicID>) {
+        self.init()
+        for topic in topics {
+            for place in HostTopics.places(of: topic) { words[place / 64] |= 1 << UInt64(place % 64) }
+        }
+    }
+
+    package static let everything = HostTopics(words: [UInt64](repeating: .max, count: wordCount))
+
+    private init(words: [UInt64]) { self.words = words }
+
+    package func contains(_ topic: TopicID) -> Bool {
+        HostTopics.places(of: topic).allSatisfy { words[$0 / 64] >> UInt64($0 % 64) & 1 == 1 }
+    }
+
+    package func isSuperset(of other: HostTopics) -> Bool {
+        zip(words, other.words).allSatisfy { $0 & $1 == $1 }
+    }
+
+    package func union(_ other: HostTopics) -> HostTopics {
+        HostTopics(words: zip(words, other.words).map { $0 | $1 })
+    }
+
+    private static let wordCount = 16
+
+    /// Two bytes of the id for each.
+    private static func places(of topic: TopicID) -> [Int] {
+        (0..<4).map { (Int(topic.bytes[2 * $0]) << 8 | Int(topic.bytes[2 * $0 + 1])) % (wordCount * 64) }
+    }
+}
+
+// MARK: - In the announcement of a host
+
+extension HostTopics {
+    /// Of the announcement's extensions.
+    package static let key = "topics"
+
+    package var bytes: [UInt8] {
+        words.flatMap { word in (0..<8).map { UInt8(truncatingIfNeeded: word >> (8 * UInt64($0))) } }
+    }
+
+    /// Nil for another length.
+    package init?(_ bytes: [UInt8]) {
+        guard bytes.count == HostTopics.wordCount * 8 else { return nil }
+        words = stride(from: 0, to: bytes.count, by: 8).map { start in
+            bytes[start..<start + 8].reversed().reduce(0) { $0 << 8 | UInt64($1) }
+        }
+    }
+
+    /// Who says nothing of it, or says it in a way that isn't known here, listens to everything.
+    package init(of host: Announcement) {
+        self = host.extensions[HostTopics.key].flatMap { HostTopics($0) } ?? .everything
+    }
+}

@@ -1,0 +1,180 @@
+// Hosts: they announce themselves on a topic of their own, as workloads do on theirs, and so every node hears of
+// every host, also through those between them.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension TopicTable {
+    /// What this node says of its host; in the place of what it said before.
+    mutating func announceHost(
+        _ bytes: [UInt8], _ chain: CertificateChain, at now: Now, effects: inout [Effect]
+    ) {
+        do throws(StoreRefusal) {
+            _ = try store?.admit(leaf: chain.leaf.encoded, issuer: chain.issuer.encoded, at: now)
+        } catch {
+            return effects.append(.log(.warning, "this host can't announce itself: \(error)"))
+        }
+        guard case .stored(let announcement)? = store?.accept(bytes, at: now) else { return }
+        ownHost = announcement.identity
+        let topics = HostTopics(of: announcement)
+        listening.said = topics
+        news.listened = news.listened.union(topics)
+        saw(announcement, at: now, effects: &effects)
+        reviewTopics(at: now.monotonic, effects: &effects)
+        tellNeighbours(of: announcement, except: nil, at: now, effects: &effects)
+    }
+
+    /// Believed by its signatures, as what a neighbour says is. Strangers' noise isn't logged.
+    mutating func greeted(_ greeting: LANAnnouncement, at now: Now, effects: inout [Effect]) {
+        guard (try? store?.admit(leaf: greeting.leaf, issuer: greeting.issuer, at: now)) != nil,
+            case .stored(let announcement)? = store?.accept(greeting.announcement, at: now)
+        else { return }
+        saw(announcement, at: now, effects: &effects)
+        tellNeighbours(of: announcement, except: nil, at: now, effects: &effects)
+    }
+
+    /// An announcement was stored: perhaps it is a host's.
+    mutating func saw(_ announcement: Announcement, at now: Now, effects: inout [Effect]) {
+        guard case .host(let name) = announcement.identity.subject,
+            let chain = store?.chain(announcement.certificateHash)
+        else { return }
+        lostHosts.remove(name)
+        spoke(name, announcement, at: now, effects: &effects)
+        reviewSize(at: now.monotonic)
+        let version = String(decoding: announcement.extensions[KnownHost.versionKey] ?? [], as: UTF8.self)
+        var host = KnownHost(
+            name: name, issuerKeyID: chain.issuer.signingKey.keyID,
+            endpoints: announcement.endpoints.filter { $0 != .nowhere },
+            version: String(version.prefix(Limits.versionBytesMaximum / 4)), at: now.wall)
+        host.keyIDs = KnownHost.keyIDs(announcement.extensions[KnownHost.operatingKey] ?? [])
+        host.names = chain.issuer.contents.names
+        host.readsSealedOrders = announcement.extensions[KnownHost.sealsKey] != nil
+        if !isSuperseded(chain) { saw(host, effects: &effects) }
+        guard announcement.identity != ownHost else { return }
+        listens(name, announcement, at: now, effects: &effects)
+        reviewTopics(at: now.monotonic, effects: &effects)
+    }
+
+    /// Whether the host has announced itself with a later certificate. Others still relay the announcement of its former node,
+    /// which may name an earlier release and earlier addresses.
+    private func isSuperseded(_ chain: AnnouncementStore.Chain) -> Bool {
+        (store?.hostAnnouncements ?? []).contains { entry in
+            guard entry.announcement.identity.subject == chain.leaf.contents.subject,
+                let other = store?.chain(entry.announcement.certificateHash)
+            else { return false }
+            return other.issuer.signingKey == chain.issuer.signingKey
+                && other.leaf.contents.notBefore > chain.leaf.contents.notBefore
+        }
+    }
+
+    /// A host's node is connected, or has just been.
+    mutating func hostIsLinked(
+        _ name: String, issuerKeyID: [UInt8], _ isLinked: Bool, at now: Now, effects: inout [Effect]
+    ) {
+        linkedHosts[name, default: 0] += isLinked ? 1 : -1
+        if linkedHosts[name] ?? 0 <= 0 { linkedHosts[name] = nil }
+        if linkedHosts[name] != nil {
+            lostHosts.remove(name)
+        } else {
+            // Hosts of a large domain part from each other though both are well.
+            if !isLarge { lostHosts.insert(name) }
+            seek(name, at: now.monotonic)
+        }
+        saw(KnownHost(name: name, issuerKeyID: issuerKeyID, at: now.wall), effects: &effects)
+        // When it was seen last is of use from now on.
+        if !isLinked { keepHosts(effects: &effects) }
+    }
+
+    private mutating func saw(_ host: KnownHost, effects: inout [Effect]) {
+        guard !revokedIssuers.contains(host.issuerKeyID), knownHosts?.saw(host) == true else { return }
+        keepHosts(effects: &effects)
+    }
+
+    private func keepHosts(effects: inout [Effect]) {
+        guard let knownHosts else { return }
+        effects.append(.persistHosts(knownHosts.encoded()))
+    }
+
+    /// What an earlier node has left; another domain's hosts are of no interest.
+    mutating func savedHosts(_ bytes: [UInt8]) {
+        guard let saved = try? KnownHosts(canonical: bytes), saved.domain == knownHosts?.domain else {
+            return
+        }
+        for host in saved.hosts.values { _ = knownHosts?.saw(host) }
+    }
+
+    /// For `mesh hosts`, and for whoever looks for those that aren't connected.
+    package func hosts(at now: Now) -> [KnownHost] {
+        var announced: Set<String> = []
+        for entry in store?.hostAnnouncements ?? [] where now.monotonic < entry.expires {
+            if case .host(let name) = entry.announcement.identity.subject { announced.insert(name) }
+        }
+        announced.subtract(lostHosts)
+        return (knownHosts?.hosts.values.sorted { $0.name < $1.name } ?? []).map { host in
+            var host = host
+            host.isOwn = ownHost?.subject == .host(host.name)
+            host.isHere = host.isOwn || announced.contains(host.name) || linkedHosts[host.name] != nil
+            if host.isHere { host.lastSeen = max(host.lastSeen, now.wall) }
+            return host
+        }
+    }
+
+    // MARK: Removed hosts
+
+    /// Key ids of issuers that the policy in force revokes: their hosts are nobody's neighbours.
+    package var revokedIssuers: Set<[UInt8]> {
+        signedPolicies.revokedKeyIDs
+    }
+
+    mutating func forgetRevokedHosts(effects: inout [Effect]) {
+        let revoked = revokedIssuers
+        guard knownHosts?.forget(issuers: revoked) == true else { return }
+        keepHosts(effects: &effects)
+    }
+
+    // MARK: One port for all
+
+    /// Others reach this host's sidecars through its node, at these addresses.
+    mutating func reachable(at endpoints: [Endpoint], effects: inout [Effect]) {
+        guard endpoints != reachableEndpoints else { return }
+        reachableEndpoints = endpoints
+        tellReachable(effects: &effects)
+    }
+
+    func tellReachable(effects: inout [Effect]) {
+        for client in owners {
+            effects.append(.send(client, .reachable(reachableEndpoints, relays: relays, zone: zones.current)))
+        }
+    }
+
+    // MARK: The zone
+
+    /// What is said of this host's zone. Its config file decides, and else its labels.
+    struct Zones: Sendable {
+        var configured: Zone?
+        var labelled: Zone?
+
+        var current: Zone? { configured ?? labelled }
+    }
+
+    mutating func change(_ zones: Zones, effects: inout [Effect]) {
+        let former = self.zones
+        self.zones = zones
+        if zones.labelled != former.labelled { effects.append(.persistZone(zones.labelled)) }
+        if zones.current != former.current { tellReachable(effects: &effects) }
+    }
+}
+
+extension KnownHost {
+    /// Of the announcement's extensions.
+    package static let versionKey = "version"
+    package static let operatingKey = "operates"
+    package static let sealsKey = "seals"
+}
+
+extension Endpoint {
+    /// In the announcement of a host where nobody can connect.
+    package static let nowhere = Endpoint(IPAddress(v4: 0), InvitationCode.Place.usualPort)
+}

@@ -1,0 +1,106 @@
+// How a sidecar stands to one other workload: what `mesh ping` shows.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+package struct PeerView: Sendable {
+    /// One port, as both ends would decide it now.
+    package struct Port: Hashable, Sendable {
+        package let port: ServicePort
+        package let verdict: Verdicts.Verdict
+        package let rule: String
+    }
+
+    package struct Session: Sendable {
+        package let link: LinkID
+        /// Whether this side dialled it.
+        package let isInitiator: Bool
+        package let age: MonotonicTime.Span
+        package let certificate: Certificate
+        package let flowCount: Int
+        /// The peer has stated the policy head that this side holds.
+        package let isHeadEqual: Bool
+        package let path: LinkPath
+        /// Why it isn't a direct one; nil at the end that was called.
+        package let obstacle: String?
+    }
+
+    /// An instance that announces itself, and takes no flows from here.
+    package struct Unconnected: Sendable {
+        package let instance: InstanceID
+        package let version: String
+        package let host: String?
+        package let zone: Zone?
+        package let why: String
+    }
+
+    /// Whether `calls` names it.
+    package let isCalled: Bool
+    /// As `GET /status` says it of a callee.
+    package let state: String
+    /// Instances that announce themselves, and where.
+    package let endpoints: [Endpoint]
+    package let session: Session?
+    /// Of a callee: those that may take flows, and those that can't.
+    package let instances: [MeshStatus.CalleeInstance]
+    package let unconnected: [Unconnected]
+    /// No further instance is about to speak.
+    package let isSettled: Bool
+    /// Nil until the callee has spoken.
+    package let outbound: [Port]?
+    /// What of our `serves` it may call.
+    package let inbound: [Port]
+    /// Why the last dial failed; nil once one has succeeded.
+    package let problem: String?
+}
+
+extension SidecarCore {
+    /// Nil for one's own name.
+    package func view(of name: WorkloadName, at now: Now) -> PeerView? {
+        guard name != configuration.workload else { return nil }
+        var asked = self
+        asked.now = now
+        let callee = callees[name]
+        let link =
+            callee?.sessions.first { !isUseless($0) } ?? callee?.sessions.first
+            ?? links.keys.sorted().first { links[$0]?.peer?.workload == name }
+        let isStated = link.map { links[$0]?.verdicts != nil } == true && callee != nil
+        return PeerView(
+            isCalled: callee != nil,
+            state: callee == nil ? (link == nil ? "not connected" : "connected") : callStatus(name).state,
+            endpoints: (callee?.providers.values.flatMap(\.announcement.endpoints) ?? [])
+                .sorted { $0.description < $1.description },
+            session: link.flatMap { asked.session($0) },
+            instances: asked.instances(of: name), unconnected: asked.unconnectedInstances(of: name),
+            isSettled: callee?.isSettled ?? true,
+            outbound: isStated ? link.map { asked.outboundPorts(of: name, on: $0) } : nil,
+            inbound: serves.sorted().map { port in
+                let decision =
+                    link.map { asked.decide(.inbound, name, port, on: $0) }
+                    ?? authorizer.mayServe(name, port: port)
+                return PeerView.Port(
+                    port: port, verdict: decision.isAllowed ? .allow : .deny, rule: decision.rule)
+            }, problem: callee?.problem)
+    }
+
+    private func session(_ id: LinkID) -> PeerView.Session? {
+        guard let link = links[id], let session = link.session else { return nil }
+        return PeerView.Session(
+            link: id, isInitiator: session.isInitiator, age: now.monotonic - link.establishedAt,
+            certificate: session.certificate, flowCount: link.flows.count,
+            isHeadEqual: link.peer?.head.map(authorizer.heads.contains) ?? false, path: link.path,
+            obstacle: link.obstacle)
+    }
+
+    /// The callee's word, unless this side denies by itself.
+    private func outboundPorts(of name: WorkloadName, on link: LinkID) -> [PeerView.Port] {
+        (links[link]?.verdicts?.ports ?? []).map { stated in
+            let decision = decide(.outbound, name, stated.port, on: link)
+            return PeerView.Port(
+                port: stated.port, verdict: decision.isAllowed ? stated.verdict : .deny,
+                rule: decision.isAllowed ? "\(decision.rule); callee: \(stated.rule)" : decision.rule)
+        }
+    }
+}

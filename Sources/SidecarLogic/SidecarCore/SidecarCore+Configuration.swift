@@ -1,0 +1,78 @@
+// A new configuration, taken over while flows live.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    /// The shell has checked that no fixed key changed.
+    mutating func adopt(_ configuration: WorkloadConfiguration) {
+        let announcedBefore = (self.configuration.serves, self.configuration.servesWhatListens)
+        let wasServer = self.configuration.isServer
+        let wasUnrecordable = isUnrecordable
+        authorizer.adopt(configuration)
+        redecide()
+        adoptEgress(of: configuration)
+        if isUnrecordable != wasUnrecordable { adaptEgressToRecords() }
+        dropUncalled()
+        changeInterests()
+        openCallees()
+        downPorts.formIntersection(serves)
+        startingPorts = startingPorts.filter { serves.contains($0.key) }
+        sendAllVerdicts()
+        if announcedBefore != (configuration.serves, configuration.servesWhatListens) { register() }
+        if !wasServer, lacksTopic { renewalDue() }
+        adaptChannels()
+        lookForPorts()
+    }
+
+    /// A certificate names the topics on which its workload may announce itself, and one that served nobody has none.
+    private var lacksTopic: Bool {
+        guard configuration.isServer, configuration.isNamed, let credential else { return false }
+        return !credential.certificate.topics.contains(TopicName.service(configuration.workload))
+    }
+
+    private mutating func dropUncalled() {
+        let interests = configuration.interests
+        for name in callees.keys.sorted() where interests[name] == nil {
+            guard let callee = callees[name] else { continue }
+            for flow in callee.waiting { cut(flow, .policy, tellPeer: false) }
+            for address in listeningAddresses(of: callee) {
+                for port in callee.listeners.sorted() { effects.append(.unlisten(address, port)) }
+            }
+            for (address, port) in versionListeners(of: callee) { effects.append(.unlisten(address, port)) }
+            for query in callee.queries {
+                queries[query] = nil
+                timers.remove(.query(query))
+                effects.append(.answer(query, .nameError))
+            }
+            if let topic = callee.topic { effects.append(.unsubscribe(topic)) }
+            for instance in callee.providers.keys {
+                timers.remove(.redial(name, instance))
+                timers.remove(.call(name, instance))
+            }
+            timers.remove(.settling(name))
+            timers.remove(.question(name))
+            timers.remove(.successor(name))
+            releaseDials(to: callee)
+            callees[name] = nil
+            for link in callee.sessions + callee.providers.values.compactMap(\.link) { releaseLink(link) }
+        }
+    }
+
+    /// Closes a session that neither side wants any more.
+    private mutating func releaseLink(_ id: LinkID) {
+        guard let link = links[id] else { return }
+        let hasChannels = link.flows.values.contains { flows[$0]?.port == .channels }
+        if link.interest == nil, !hasChannels { close(id, .finished) }
+    }
+
+    private mutating func changeInterests() {
+        for (name, interest) in configuration.interests {
+            guard let callee = callees[name], callee.interest != interest else { continue }
+            callees[name]?.interest = interest
+            for link in callee.sessions { effects.append(.send(link, .calls(interest))) }
+        }
+    }
+}

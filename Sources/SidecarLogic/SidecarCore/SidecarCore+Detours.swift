@@ -1,0 +1,92 @@
+// Ways around a path that is cut: hosts that pass calls on, and replicas whose session has fallen silent.
+//
+// Theory of operation
+//
+//   dial ──(nothing from the callee's own places)──▶ relays that it names ──▶ hosts that this one reaches
+//
+//   Of these one may reach the callee's host, and passes the call on; the others know nothing of the callee and close the
+//   connection. So each dial asks some of them, and the next one others.
+//
+//   Replicas speak each second. One that owes a word for longer is dialled beside the session that it has, since a path may
+//   end without a word. The new session takes the place of the old one, whichever way it goes.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    struct Detours {
+        var places: [Endpoint] = []
+        /// Others connect to this host, though it may name relays.
+        var isOpen = false
+    }
+
+    /// Where an instance is called besides its own places.
+    ///
+    /// - Parameter turn: how many dials have failed before.
+    func relays(of provider: Provider, turn: UInt64) -> [Endpoint] {
+        let named = provider.announcement.relays
+        guard provider.certificate.issuerKeyID != credential?.certificate.issuerKeyID else { return named }
+        let others = detours.places.filter { !provider.announcement.endpoints.contains($0) }
+        let count = min(Limits.detoursTried, others.count)
+        return named
+            + (0..<count).map { others[(Int(turn % UInt64(others.count)) * count + $0) % others.count] }
+    }
+
+    // MARK: Replicas
+
+    /// Something leaves for a replica, which answers, or speaks by itself.
+    mutating func awaitWord(of peer: InstanceID, on id: LinkID) {
+        guard let replica = replicas[peer], let since = links[id]?.stateAwaited else {
+            links[id]?.stateAwaited = now.monotonic
+            return
+        }
+        let patience = Limits.replicaSilence * (1 << min(replica.dialsBeside, 4))
+        guard now.monotonic - since >= patience, !isDialled(replica) else { return }
+        links[id]?.stateAwaited = now.monotonic
+        replicas[peer]?.dialsBeside &+= 1
+        log(.info, "replica \(peer) hasn't answered, and is dialled beside its session")
+        dial(replica: peer)
+    }
+
+    mutating func heardWord(of peer: InstanceID, on id: LinkID) {
+        links[id]?.stateAwaited = nil
+        replicas[peer]?.dialsBeside = 0
+    }
+
+    private func isDialled(_ replica: Replica) -> Bool {
+        if case .diallingReplica? = replica.link.flatMap({ links[$0]?.phase }) { true } else { false }
+    }
+
+    /// It is reached through a relay: perhaps the direct way is open again.
+    mutating func seekReplica(_ peer: InstanceID) {
+        guard let replica = replicas[peer], !isDialled(replica) else { return }
+        dial(replica: peer, isDirect: true)
+    }
+
+    /// - Parameter isDirect: not through a relay.
+    mutating func dial(replica id: InstanceID, isDirect: Bool = false) {
+        guard let replica = replicas[id], let topic = replicaTopic else { return }
+        lastLink += 1
+        let link = LinkID(number: lastLink)
+        links[link] = Link(phase: .diallingReplica(id), establishedAt: now.monotonic)
+        replicas[id]?.link = link
+        let announcement = replica.provider.announcement
+        var target = DialTarget(
+            endpoints: announcement.ownEndpoints, staticKey: announcement.staticKey,
+            workload: configuration.workload, topic: topic, versions: announcement.versions)
+        if !isDirect {
+            target.relays = relays(of: replica.provider, turn: replica.failures &+ replica.dialsBeside)
+            target.relayTimeout = Limits.callTimeout
+        }
+        effects.append(.dial(link, target))
+    }
+}
+
+extension Limits {
+    /// Hosts that one dial asks to pass a call on, besides the relays that the callee names.
+    static let detoursTried = 4
+    /// What a replica may owe a word before it is dialled anew; doubled each time, until it speaks.
+    static let replicaSilence = MonotonicTime.Span.seconds(2)
+}

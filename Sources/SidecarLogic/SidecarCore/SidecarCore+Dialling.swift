@@ -1,0 +1,208 @@
+// From a callee that is wanted to a session with it.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    /// The workload needs `name` now: subscribe to its topic and dial it, from here on for the whole run.
+    mutating func want(_ name: WorkloadName) {
+        guard callees[name] != nil else { return }
+        callees[name]?.isWanted = true
+        subscribe(to: name)
+        connect(name)
+    }
+
+    mutating func subscribe(to name: WorkloadName) {
+        guard let callee = callees[name], callee.isWanted, callee.topic == nil, let credential else { return }
+        let topic = TopicID(name: TopicName.service(name), key: credential.discoveryKey)
+        callees[name]?.topic = topic
+        if isNodeConnected { effects.append(.subscribe(topic)) }
+    }
+
+    mutating func nodeConnected() {
+        isNodeConnected = true
+        register()
+        tellNodeHeads()
+        hearAnnouncements()
+    }
+
+    /// Subscribes to all topics, again where it has: the node then tells all that is there. So what was passed over is
+    /// judged anew by what is known since.
+    mutating func hearAnnouncements() {
+        guard isNodeConnected else { return }
+        for name in callees.keys.sorted() {
+            if let topic = callees[name]?.topic { effects.append(.subscribe(topic)) }
+        }
+        if let replicaTopic { effects.append(.subscribe(replicaTopic)) }
+        subscribeToChannels()
+    }
+
+    /// Takes the sessions that are there, and dials the instances that have none, unless a dial is under way
+    /// or backing off.
+    mutating func connect(_ name: WorkloadName) {
+        guard !isStopping, !authorizer.isOwnRevoked, let callee = callees[name], callee.isWanted else {
+            return
+        }
+        for id in links.keys.sorted() where !callee.sessions.contains(id) {
+            if let link = links[id], link.peer?.workload == name, !link.isRetired { use(id, for: name) }
+        }
+        guard !isOwnCertificateOver, let topic = callee.topic else { return }
+        for instance in instancesToDial(name) { dial(instance, of: name, on: topic) }
+    }
+
+    /// - Parameter isDirect: not through a relay.
+    mutating func dial(
+        _ instance: InstanceID, of name: WorkloadName, on topic: TopicID, isDirect: Bool = false
+    ) {
+        guard let provider = callees[name]?.providers[instance] else { return }
+        let announcement = provider.announcement
+        lastLink += 1
+        let id = LinkID(number: lastLink)
+        links[id] = Link(phase: .dialling(name, instance), establishedAt: now.monotonic)
+        callees[name]?.providers[instance]?.link = id
+        var target = DialTarget(
+            endpoints: announcement.ownEndpoints, staticKey: announcement.staticKey, workload: name,
+            topic: topic, versions: announcement.versions)
+        target.instance = instance
+        if !isDirect {
+            target.relays = relays(of: provider, turn: provider.failures)
+            target.awaitsCall = mayAsk(provider)
+            target.relayTimeout = target.awaitsCall ? Limits.relayTimeout : Limits.callTimeout
+            considerCall(name, instance)
+        }
+        effects.append(.dial(id, target))
+    }
+
+    /// All at once, so that one that hangs keeps nobody from the others.
+    private func instancesToDial(_ name: WorkloadName) -> [InstanceID] {
+        guard let callee = callees[name] else { return [] }
+        let reached = Set(
+            callee.sessions.compactMap { id in
+                links[id].flatMap { $0.hearing.isMute ? nil : $0.session?.certificate.instance }
+            })
+        let dials = callee.providers.values.count { $0.link != nil }
+        let room =
+            Limits.calleeSessionsMaximum - dials
+            - callee.sessions.count { !isUseless($0) && links[$0]?.hearing.isMute != true }
+        let others = callee.providers.filter { id, provider in
+            provider.link == nil && now.monotonic < provider.expiry && !reached.contains(id)
+                && timers[.redial(name, id)] == nil
+        }.keys.map { (dialPlace(of: $0, name), $0) }.sorted { $0.0 < $1.0 }.map(\.1)
+        let first = Array(others.prefix(max(0, room)))
+        return first + indispensable(others.dropFirst(first.count), of: name, besides: first)
+    }
+
+    /// After a failed dial or a lost session: at once at first, then ever later, up to a second.
+    mutating func redial(_ name: WorkloadName, _ instance: InstanceID) {
+        guard let provider = callees[name]?.providers[instance], !isStopping else { return }
+        callees[name]?.providers[instance]?.failures &+= 1
+        let delay = min(
+            Limits.redialDelayFirst * (2 << min(provider.failures, 10)), Limits.redialDelayMaximum)
+        timers.set(.redial(name, instance), at: now.monotonic + delay)
+    }
+
+    /// A dial has ended, with a session or without.
+    mutating func dialEnded(_ id: LinkID, _ dialled: (name: WorkloadName, instance: InstanceID)?) {
+        guard let dialled, callees[dialled.name]?.providers[dialled.instance]?.link == id else { return }
+        callees[dialled.name]?.providers[dialled.instance]?.link = nil
+    }
+
+    func dialledInstance(of id: LinkID) -> (name: WorkloadName, instance: InstanceID)? {
+        if case .dialling(let name, let instance)? = links[id]?.phase { return (name, instance) }
+        return nil
+    }
+
+    // MARK: Announcements
+
+    mutating func announced(_ bytes: [UInt8], _ certificates: [[UInt8]]) {
+        guard let credential else { return }
+        do {
+            let announcement = try Announcement(canonical: bytes)
+            let isReplica = announcement.topic == replicaTopic
+            let callee = callees.first { $0.value.topic == announcement.topic }
+            let namespace = channels.topics[announcement.topic]
+            guard isReplica || callee != nil || namespace != nil else { return }
+            let name = callee?.key ?? configuration.workload
+            guard certificates.count == 2 else {
+                return log(.warning, "announcement for \(name) without leaf and issuer certificates, ignored")
+            }
+            let chain = CertificateChain(
+                leaf: try Certificate(canonical: certificates[0]),
+                issuer: try Certificate(canonical: certificates[1]))
+            let verified = try credential.bundle.verify(chain, at: now.wall)
+            try announcement.verify(
+                certificate: verified.certificate, discoveryKey: credential.discoveryKey, at: now.wall)
+            let isRight = namespace.map { verified.identity.workload?.namespace == $0 }
+            guard isRight ?? (verified.identity.workload == name) else {
+                return log(.warning, "announcement of \(verified.identity) on the topic of \(name), ignored")
+            }
+            let provider = Provider(
+                announcement: announcement, certificate: verified.certificate, host: chain.issuer.hostName,
+                expiry: now.monotonic + announcement.life(under: verified.certificate, at: now.wall))
+            if namespace != nil { return listenerAnnounced(provider) }
+            if isReplica { replicaAnnounced(provider) }
+            if let callee { take(provider, of: name, callee.value) }
+        } catch {
+            log(.warning, "announcement refused: \(error)")
+        }
+    }
+
+    private mutating func take(_ provider: Provider, of name: WorkloadName, _ callee: Callee) {
+        let id = provider.announcement.instance
+        guard id != instance else { return }
+        guard let subject = PolicySubject(provider.certificate), !authorizer.isRevoked(subject) else {
+            return log(.warning, "announcement of \(name) ignored: its certificate is revoked")
+        }
+        if let known = callee.providers[id]?.announcement, known.supersedes(provider.announcement) { return }
+        guard callee.providers[id] != nil || hasRoom(for: name) else {
+            return log(.warning, "more than \(Limits.providersMaximum) instances of \(name), one ignored")
+        }
+        let known = callee.providers[id]?.announcement
+        let isNew = known?.incarnation != provider.announcement.incarnation
+        let isElsewhere = known.map { $0.addresses != provider.announcement.addresses } ?? false
+        callees[name]?.providers[id, default: provider].announcement = provider.announcement
+        callees[name]?.providers[id]?.certificate = provider.certificate
+        callees[name]?.providers[id]?.expiry = provider.expiry
+        callees[name]?.providers[id]?.host = provider.host
+        // A fresh sidecar needn't wait for the back-off that its predecessor caused.
+        if isNew { timers.remove(.redial(name, id)) }
+        if isElsewhere { instanceMoved(id, name) }
+        connect(name)
+    }
+
+    /// One whose time is over, or that can't be reached, gives way to one that comes.
+    private mutating func hasRoom(for name: WorkloadName) -> Bool {
+        guard let callee = callees[name], callee.providers.count >= Limits.providersMaximum else {
+            return true
+        }
+        let reached = Set(callee.sessions.compactMap { links[$0]?.session?.certificate.instance })
+        let idle = callee.providers.filter { $0.value.link == nil && !reached.contains($0.key) }
+        let last =
+            idle.first { $0.value.expiry <= now.monotonic }
+            ?? idle.filter { $0.value.failures > 0 }.max { $0.value.failures < $1.value.failures }
+        guard let instance = last?.key else { return false }
+        callees[name]?.providers[instance] = nil
+        timers.remove(.redial(name, instance))
+        timers.remove(.call(name, instance))
+        return true
+    }
+
+    mutating func buried(_ bytes: [UInt8]) {
+        guard let tombstone = try? Tombstone(canonical: bytes) else {
+            return log(.warning, "tombstone that can't be read, ignored")
+        }
+        for name in callees.keys {
+            guard let provider = callees[name]?.providers[tombstone.instance],
+                (try? tombstone.verify(certificate: provider.certificate)) != nil,
+                tombstone.buries(provider.announcement)
+            else { continue }
+            callees[name]?.providers[tombstone.instance] = nil
+            timers.remove(.redial(name, tombstone.instance))
+            timers.remove(.call(name, tombstone.instance))
+        }
+        buryReplica(tombstone)
+        buryListener(tombstone)
+    }
+}

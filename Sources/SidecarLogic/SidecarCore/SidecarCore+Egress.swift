@@ -1,0 +1,184 @@
+// What leaves the mesh, through the userland stack.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    // MARK: Names
+
+    /// The workload asks for a name outside. Its IPv6 addresses would be of no use, since the userland stack
+    /// speaks IPv4 only; whether the name exists is to be said all the same.
+    mutating func askedOutside(_ query: QueryID, _ question: NameQuestion) {
+        let host = question.name
+        if !egress.hasRecords(host) { refused(name: question) }
+        switch question.kind {
+        case .a, .aaaa:
+            guard egress.mayResolve(host) else {
+                return effects.append(.answer(query, egress.hasRecords(host) ? .noData : .nameError))
+            }
+            let isFirst = egressNames.ask(
+                host, EgressNames.Question(query: query, wantsV6: question.kind == .aaaa))
+            if isFirst { effects.append(.lookUp(host)) }
+        case .ptr, .other:
+            guard egress.hasRecords(host) else { return effects.append(.answer(query, .nameError)) }
+            effects.append(
+                .answer(query, question.isOfRecords ? .relay(host, type: question.type) : .noData))
+        }
+    }
+
+    /// The host's resolver answered for a name that `egress` permits. The allow-list grows before the
+    /// workload learns the address.
+    mutating func lookedUp(_ host: String, _ result: NameLookup) {
+        let (waiting, addresses) = egressNames.ended(host, result)
+        egress.dropExpired(at: now.monotonic)
+        let (usable, grants) = egress.resolved(
+            host, addresses, until: now.monotonic + Limits.egressAddressKept)
+        if mayLeave {
+            for range in grants { allow(range, until: egress.grants[range]?.until) }
+        }
+        // It may have been meant for a workload.
+        if result == .noSuchName, !host.contains("."), !egress.isListed(host) {
+            refused(name: NameQuestion(kind: .a, name: host))
+        }
+        let inward = addresses.filter { !egress.mayLead(host, to: $0) }
+        if egress.isListed(host) {
+            tellOfInward(host, inward)
+        } else if egress.isPublic, usable.isEmpty {
+            refused(host, leadingTo: inward.first)
+        }
+        for question in waiting {
+            let answer: NameAnswer =
+                switch result {
+                case .failure: .serverFailure
+                case .noSuchName: .nameError
+                case .addresses: usable.isEmpty || question.wantsV6 ? .noData : .addresses(usable)
+                }
+            effects.append(.answer(question.query, answer))
+        }
+        guard egress.isListed(host) else { return egressNames.forget(host) }
+        let pause = result == .failure ? Limits.egressLookupRetry : Limits.egressLookupInterval
+        timers.set(.egressName(host), at: now.monotonic + pause)
+    }
+
+    /// The program may hold on to what it was told, however long ago.
+    mutating func lookUpAgain(_ host: String) {
+        guard !isStopping else { return }
+        guard egress.isListed(host) else { return egressNames.forget(host) }
+        if egressNames.begin(host) { effects.append(.lookUp(host)) }
+    }
+
+    /// A name may not lead inward by itself. Who wrote the line hears what to add, once.
+    private mutating func tellOfInward(_ host: String, _ addresses: [IPAddress]) {
+        for address in egressNames.refused(host, addresses) {
+            for ports in egress.ports(of: host) {
+                let advice = EgressPolicy.advice(host, leadsTo: address, ports)
+                log(.warning, "\(advice)")
+                recordEgress(
+                    .denied, Endpoint(ownAddress ?? IPAddress(v4: 0), 0),
+                    Endpoint(address, ports.count == 1 ? ports.lowerBound : 0), .tcp,
+                    isAllowed: false, sent: 0, received: 0, reason: .policy, rule: "\(advice)")
+            }
+        }
+    }
+
+    // MARK: Permissions
+
+    /// While flows can't be recorded none is let out; those that are open go on.
+    mutating func adaptEgressToRecords() {
+        for range in egress.grants.keys.sorted() {
+            allow(range, until: mayLeave ? egress.grants[range]?.until : now.monotonic)
+        }
+    }
+
+    private mutating func allow(_ range: EgressRange, until: MonotonicTime?) {
+        effects.append(
+            range.endpoint.map { .allowEgress($0, until: until) } ?? .allowEgressRange(range, until: until))
+    }
+
+    private mutating func revoke(_ range: EgressRange) {
+        effects.append(range.endpoint.map { .revokeEgress($0) } ?? .revokeEgressRange(range))
+    }
+
+    /// New flows out of the mesh: on record only, and never of a workload whose certificate is revoked.
+    package var mayLeave: Bool { !isUnrecordable && !isEgressRevoked }
+
+    /// One's own revocation ends what has left the mesh, too. A policy that takes it back, or a certificate
+    /// that it doesn't name, lets new flows out again.
+    mutating func adaptEgressToRevocation() {
+        let wasRevoked = isEgressRevoked
+        isEgressRevoked = authorizer.isOwnRevoked
+        guard isEgressRevoked != wasRevoked else { return }
+        if isEgressRevoked {
+            for range in egress.ranges { revoke(range) }
+        } else {
+            adaptEgressToRecords()
+        }
+    }
+
+    /// Addresses and networks that the configuration lists literally are allowed from the start.
+    mutating func allowLiterals() {
+        guard mayLeave else { return }
+        for (range, grant) in egress.grants where grant.until == nil { allow(range, until: nil) }
+        // A replaced sidecar doesn't know what its workload has asked the one before.
+        guard incarnation > 1 else { return }
+        for host in egress.names { lookUpAgain(host) }
+    }
+
+    mutating func adoptEgress(of configuration: WorkloadConfiguration) {
+        let old = egress
+        egress = EgressPolicy(configuration)
+        egress.inherit(from: old)
+        // First, so that a flow goes on which another line allows than before.
+        allowLiterals()
+        for range in old.grants.keys.sorted() where egress.grants[range] == nil { revoke(range) }
+        // Another port of a name that is known, or an address that it may lead to now. Under `public` nobody
+        // kept in mind which names were asked for.
+        for host in old.isPublic ? egress.names : egressNames.hosts { lookUpAgain(host) }
+    }
+
+    /// The userland stack let a flow out, or refused it. Both are on record.
+    mutating func egressAttempted(
+        _ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol, _ isAllowed: Bool
+    ) {
+        if isAllowed { egress.flowOpened(to: destination) }
+        recordEgress(
+            isAllowed ? .open : .denied, source, destination, flowProtocol, isAllowed: isAllowed,
+            sent: 0, received: 0, reason: isAllowed ? nil : .policy)
+    }
+
+    mutating func egressEnded(
+        _ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol, sent: UInt64,
+        received: UInt64, _ reason: CloseReason
+    ) {
+        egress.flowEnded(to: destination)
+        recordEgress(
+            .close, source, destination, flowProtocol, isAllowed: true, sent: sent, received: received,
+            reason: reason)
+    }
+
+    private mutating func recordEgress(
+        _ event: FlowRecord.Event, _ source: Endpoint, _ destination: Endpoint,
+        _ flowProtocol: FlowProtocol, isAllowed: Bool, sent: UInt64, received: UInt64,
+        reason: CloseReason?, rule: String? = nil
+    ) {
+        guard let credential else { return }
+        let own = credential.certificate
+        effects.append(
+            .record(
+                FlowRecord(
+                    time: now.wall, event: event, flow: nil, direction: .outbound,
+                    port: ServicePort(destination.port, flowProtocol),
+                    source: FlowRecord.End(
+                        identity: own.subjectText, version: own.workloadVersion, endpoint: source),
+                    destination: FlowRecord.End(identity: "", version: "", endpoint: destination),
+                    isAllowed: isAllowed,
+                    rule: rule
+                        ?? (isAllowed
+                            ? egress.rule(for: destination) ?? "egress" : egress.denial(of: destination)),
+                    head: policyHead ?? credential.policyHead, decisionEpoch: decisionEpoch.number,
+                    bytesSent: sent,
+                    bytesReceived: received, durationMilliseconds: 0, reason: reason)))
+    }
+}

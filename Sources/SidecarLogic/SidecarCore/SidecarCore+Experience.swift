@@ -1,0 +1,137 @@
+// What flows teach of the instances that have them: latency, load, failures.
+
+import Identity
+import Primitives
+import SidecarProtocol
+
+extension SidecarCore {
+    private mutating func learn(
+        of place: InstancePort, _ callee: WorkloadName,
+        _ lesson: (inout InstanceExperience, MonotonicTime) -> Void
+    ) {
+        callees.change(callee) { [now] in
+            lesson(&$0.routes.experiences[place, default: InstanceExperience()], now.monotonic)
+        }
+    }
+
+    /// An instance is asked for the flow.
+    mutating func join(_ id: FlowHandle, _ link: LinkID) {
+        guard let flow = flows[id], flow.direction == .outbound,
+            let instance = links[link]?.session?.certificate.instance
+        else { return }
+        let place = InstancePort(instance: instance, port: flow.port)
+        if callees[flow.workload]?.routes.experiences[place] == nil { forgetGone(flow.workload) }
+        flows.change(id) {
+            ($0.route.place, $0.route.acceptedAt) = (place, nil)
+            ($0.route.isMeasured, $0.route.isReset) = (false, false)
+        }
+        learn(of: place, flow.workload) { $0.begin(id, at: $1) }
+    }
+
+    private mutating func forgetGone(_ name: WorkloadName) {
+        guard let callee = callees[name] else { return }
+        let connected = Set(callee.sessions.compactMap { links[$0]?.session?.certificate.instance })
+        callees[name]?.routes.experiences = callee.routes.experiences.filter { place, experience in
+            experience.open > 0 || connected.contains(place.instance)
+                || callee.providers[place.instance] != nil
+        }
+    }
+
+    /// The flow ends, or goes to another instance.
+    mutating func leave(_ id: FlowHandle, _ reason: CloseReason) {
+        measure(id)
+        guard let flow = flows[id], let place = flow.route.place else { return }
+        if let failure = failure(of: flow, reason) {
+            var isOut = false
+            learn(of: place, flow.workload) { isOut = $0.failed(id, failure, at: $1) }
+            if isOut {
+                log(
+                    .warning,
+                    "instance \(place.instance) of \(flow.workload) is left out for a while: it \(failure)")
+            }
+        }
+        learn(of: place, flow.workload) { experience, _ in experience.end(id) }
+        flows.change(id) { $0.route.place = nil }
+    }
+
+    /// Why the end of a flow speaks against its instance.
+    private func failure(of flow: Flow, _ reason: CloseReason) -> String? {
+        guard let permit = flow.permit, permit.bytesReceived == 0 else { return nil }
+        guard let acceptedAt = flow.route.acceptedAt else {
+            switch reason {
+            case .workloadRefused, .workloadReset: return "refuses connections"
+            case .unreachable: return "doesn't answer"
+            case .limit: return "has no room for more"
+            default: return nil
+            }
+        }
+        let age = now.monotonic - acceptedAt
+        if flow.route.isReset, reason == .workloadReset || reason == .workloadRefused,
+            age < Limits.instanceEarlyEnd
+        {
+            return "resets connections"
+        }
+        // Programs that never answer anybody aren't judged by that.
+        guard reason != .policy, permit.bytesSent > 0, age >= Limits.answerSpan, isAnswered(flow) else {
+            return nil
+        }
+        return "leaves requests unanswered"
+    }
+
+    private func isAnswered(_ flow: Flow) -> Bool {
+        callees[flow.workload]?.routes.experiences.contains {
+            $0.key.port == flow.port && $0.value.measured != nil
+        } == true
+    }
+
+    /// Takes the time to accept and to answer over, once there is an answer.
+    mutating func measure(_ id: FlowHandle) {
+        guard let flow = flows[id], let permit = flow.permit, permit.bytesReceived > 0, !flow.route.isMeasured
+        else { return }
+        flows.change(id) { $0.route.isMeasured = true }
+        guard let acceptedAt = flow.route.acceptedAt, let place = flow.route.place else { return }
+        let measured = permit.firstReceived.map { received in
+            let asked =
+                permit.firstSent.map { $0 < received ? max($0, acceptedAt) : acceptedAt } ?? acceptedAt
+            return received - min(asked, received)
+        }
+        let answer = measured ?? permit.meter?.answerSpan
+        let span = (acceptedAt - flow.since) + (answer ?? .seconds(0))
+        learn(of: place, flow.workload) {
+            $0.succeeded()
+            $0.answered(after: span, at: $1)
+        }
+    }
+
+    // MARK: Load
+
+    /// As callee: a caller's first word gives it its number.
+    mutating func number(_ id: LinkID) {
+        guard links[id]?.route.number == nil else { return }
+        links[id]?.route.number = callerCount
+        callerCount &+= 1
+    }
+
+    func load(toldOn link: Link) -> InstanceLoad {
+        InstanceLoad(flows: UInt32(clamping: flows.count), caller: link.route.number ?? 0)
+    }
+
+    /// A flow has come: its caller hears of the others, where there are many more or fewer than it knows.
+    mutating func tellLoad(on id: LinkID) {
+        guard let link = links[id], link.sentVerdicts != nil,
+            load(toldOn: link).differs(from: link.sentVerdicts?.load)
+        else { return }
+        sendVerdicts(on: id)
+    }
+
+    /// As caller.
+    mutating func heard(_ load: InstanceLoad?, on id: LinkID) {
+        guard let load, let link = links[id] else { return }
+        links[id]?.route.told = (load, max(0, Int(load.flows) - link.flows.count), now.monotonic)
+    }
+}
+
+extension Limits {
+    /// A connection that its callee resets sooner, without a byte, speaks against the instance.
+    package static let instanceEarlyEnd = MonotonicTime.Span.seconds(2)
+}

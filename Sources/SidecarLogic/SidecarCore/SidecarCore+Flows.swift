@@ -1,0 +1,330 @@
+// Flows and their permits, from the first decision to the last record.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    // MARK: Outbound
+
+    mutating func dialled(
+        _ id: FlowHandle, _ source: Endpoint, _ destination: Endpoint, _ flowProtocol: FlowProtocol
+    ) {
+        let port = ServicePort(destination.port, flowProtocol)
+        guard !isStopping, let address = addresses?.v4(of: destination.address),
+            let name = addresses?.workload(at: address),
+            callees[name] != nil
+        else { return effects.append(.cut(id, .policy)) }
+        var flow = Flow(
+            direction: .outbound, workload: name, port: port, source: source, destination: destination,
+            phase: .waiting, since: now.monotonic)
+        flow.route.version = addresses?.version(at: address)
+        begin(id, flow)
+    }
+
+    /// Gives an outbound flow to an instance of its callee, or lets it wait for one.
+    mutating func begin(_ id: FlowHandle, _ flow: Flow) {
+        let name = flow.workload
+        flows[id] = flow
+        // A published port has a limit of its own.
+        guard flow.entrance != nil || (callees[name]?.waiting.count ?? 0) < Limits.waitingFlowsMaximum else {
+            return cut(id, .limit, tellPeer: false)
+        }
+        timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
+        if !isReached(name) { want(name) }
+        place(id)
+    }
+
+    /// Each instance that is known has a session: there is nothing to look for, and nobody to dial.
+    private func isReached(_ name: WorkloadName) -> Bool {
+        guard let callee = callees[name] else { return false }
+        return callee.isWanted && callee.isSettled && callee.providers.count <= callee.sessions.count
+    }
+
+    /// Decides a flow of the own workload and asks an instance of its callee for it.
+    mutating func start(_ id: FlowHandle, on link: LinkID) {
+        guard let flow = flows[id] else { return }
+        let decision = decide(flow.direction, flow.workload, flow.port, on: link)
+        flows.change(id) { ($0.link, $0.rule) = (link, decision.rule) }
+        guard !isUnrecordable else { return cut(id, .unrecorded, tellPeer: false) }
+        guard let permit = authorizer.permit(for: decision) else {
+            return cut(id, decision.reason, tellPeer: false)
+        }
+        flows.change(id) { [now] in ($0.permit, $0.phase, $0.since) = (permit, .opening, now.monotonic) }
+        join(id, link)
+        timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
+        // Of a callee's only instance, too, so that another one that begins is preferred to it at once.
+        timers.set(.answer(id), at: now.monotonic + Limits.answerSpan)
+        var open = FlowOpen(port: flow.port, sourcePort: flow.source.port)
+        if flow.entrance != nil, configuration.workload == .gateway { open.client = flow.source }
+        let isQuiet = isQuiet(link)
+        awaitWord(of: link)
+        guard isQuiet || hasOtherInstances(flow.workload) else {
+            return effects.append(.openStream(id, link, open, permit))
+        }
+        flows[id]?.isOffered = true
+        effects.append(.offerStream(id, link, open, permit))
+    }
+
+    mutating func streamOpened(_ id: FlowHandle, _ stream: StreamID) {
+        guard let link = flows[id]?.link else { return }
+        let name = flowID(of: stream, on: link)
+        flows.change(id) { ($0.stream, $0.id) = (stream, name) }
+        links.change(link) { $0.flows[stream] = id }
+    }
+
+    mutating func accepted(_ stream: StreamID, on link: LinkID) {
+        guard let id = links[link]?.flows[stream], flows[id]?.direction == .outbound else { return }
+        timers.remove(.answer(id))
+        flows.change(id) { [now] in $0.route.acceptedAt = now.monotonic }
+        if flows[id]?.isOffered == true {
+            flows[id]?.isOffered = false
+            effects.append(.joinStream(id))
+        }
+        open(id)
+    }
+
+    /// The peer refused or cut the flow.
+    mutating func resetByPeer(_ stream: StreamID, _ reason: CloseReason, on link: LinkID) {
+        guard let id = links[link]?.flows[stream] else { return }
+        flows.change(id) { $0.route.isReset = true }
+        if flows[id]?.isOffered == true { return move(id, reason, tellPeer: false) }
+        cut(id, reason, tellPeer: false)
+    }
+
+    // MARK: Inbound
+
+    mutating func opened(_ id: FlowHandle, _ link: LinkID, _ stream: StreamID, _ open: FlowOpen) {
+        guard !isStopping, let peer = links[link]?.peer else {
+            return effects.append(.send(link, .reset(stream, .shutdown)))
+        }
+        if open.port == .channels { return publisherCame(id, link, stream) }
+        guard !isWithheld else {
+            return effects.append(.send(link, .reset(stream, .workloadRefused)))
+        }
+        guard flows.count < Limits.flowsMaximum else {
+            return effects.append(.send(link, .reset(stream, .limit)))
+        }
+        guard !isUnrecordable else {
+            return effects.append(.send(link, .reset(stream, .unrecorded)))
+        }
+        let decision = decide(.inbound, peer.workload, open.port, on: link)
+        guard let permit = authorizer.permit(for: decision), let own = ownAddress,
+            let (address, isNew) = addresses?.assign(peer: peer.workload)
+        else { return deny(stream, open, decision, on: link) }
+        if isNew { persistAddresses() }
+        if callers[peer.workload] == nil { callers[peer.workload] = address }
+        let client = peer.workload == .gateway ? open.client : nil
+        let source = client ?? Endpoint(IPAddress(v4: address), open.sourcePort)
+        endFormer(source, open.port)
+        var flow = Flow(
+            direction: .inbound, workload: peer.workload, port: open.port, source: source,
+            destination: Endpoint(own, open.port.port), phase: .opening, link: link, stream: stream,
+            permit: permit, since: now.monotonic)
+        flow.rule = decision.rule
+        flow.id = flowID(of: stream, on: link)
+        flows[id] = flow
+        links.change(link) { $0.flows[stream] = id }
+        timers.set(.wait(id), at: now.monotonic + Limits.flowWait)
+        if let client { return effects.append(.deliverClient(id, client, open.port, permit)) }
+        let local = Endpoint(
+            IPAddress(v4: VirtualAddresses.localHalf(of: address)), open.sourcePort)
+        effects.append(.deliver(id, source: source, localSource: local, open.port, permit))
+    }
+
+    /// A caller that has lost a session goes on by UDP on the next, from the same port, which its former association has.
+    private mutating func endFormer(_ source: Endpoint, _ port: ServicePort) {
+        guard port.protocol == .udp, links.values.contains(where: \.isRetired) else { return }
+        let former = flows.first { _, flow in
+            flow.direction == .inbound && flow.source == source && flow.port == port
+                && flow.link.flatMap { links[$0]?.isRetired } == true
+        }
+        if let former { cut(former.key, .sessionLost, tellPeer: true) }
+    }
+
+    private mutating func deny(
+        _ stream: StreamID, _ open: FlowOpen, _ decision: Decision, on link: LinkID
+    ) {
+        let reason = decision.isAllowed ? CloseReason.limit : decision.reason
+        effects.append(.send(link, .reset(stream, reason)))
+        // The verdicts say it already, unless the peer didn't wait for them.
+        sendVerdicts(on: link)
+    }
+
+    mutating func delivered(_ id: FlowHandle) {
+        guard let flow = flows[id], flow.phase == .opening, let link = flow.link, let stream = flow.stream
+        else { return }
+        effects.append(.send(link, .accepted(stream)))
+        open(id)
+        tellLoad(on: link)
+        seenUp(flow.port)
+    }
+
+    mutating func deliveryFailed(_ id: FlowHandle, _ reason: CloseReason) {
+        guard let flow = flows[id], flow.phase == .opening else { return }
+        cut(id, reason, tellPeer: true)
+        guard reason == .workloadRefused, downPorts.insert(flow.port).inserted else { return }
+        startingPorts[flow.port] = nil
+        timers.set(.probe(flow.port), at: now.monotonic + Limits.probeInterval)
+        sendAllVerdicts()
+    }
+
+    // MARK: Ports that are closed
+
+    /// Whether the program refused it, or hasn't opened it in time.
+    package func isDown(_ port: ServicePort) -> Bool { downPorts.contains(port) }
+
+    /// Somebody wants to know of them.
+    mutating func probeClosedPorts() {
+        for port in downPorts.union(startingPorts.keys).sorted() { probeDue(port) }
+    }
+
+    mutating func probeDue(_ port: ServicePort) {
+        let isStarting = startingPorts[port] != nil
+        guard isStarting || downPorts.contains(port), !isStopping,
+            links.values.contains(where: { $0.interest?.covers(port) == true })
+        else { return }
+        effects.append(.probe(port))
+        timers.set(
+            .probe(port),
+            at: now.monotonic + (isStarting ? Limits.startingProbeInterval : Limits.probeInterval))
+    }
+
+    mutating func probed(_ port: ServicePort, _ isUp: Bool) {
+        if isUp { return seenUp(port) }
+        guard serves.contains(port), !downPorts.contains(port) else { return }
+        guard let since = startingPorts[port] else {
+            startingPorts[port] = now.monotonic
+            return sendAllVerdicts()
+        }
+        guard now.monotonic - since >= Limits.startTimeout else { return }
+        startingPorts[port] = nil
+        downPorts.insert(port)
+        sendAllVerdicts()
+    }
+
+    private mutating func seenUp(_ port: ServicePort) {
+        guard !startingPorts.isEmpty || !downPorts.isEmpty else { return }
+        let wasStarting = startingPorts.removeValue(forKey: port) != nil
+        guard downPorts.remove(port) != nil || wasStarting else { return }
+        timers.remove(.probe(port))
+        sendAllVerdicts()
+    }
+
+    // MARK: Life and end
+
+    private mutating func open(_ id: FlowHandle) {
+        guard flows[id]?.phase == .opening else { return }
+        flows.change(id) { $0.phase = .open }
+        timers.remove(.wait(id))
+        timers.set(.minute(id), at: now.monotonic + Limits.recordInterval)
+        record(.open, flow: id, reason: nil, isCounted: false)
+    }
+
+    mutating func minutePassed(_ id: FlowHandle) {
+        guard flows[id] != nil else { return }
+        measure(id)
+        record(.minute, flow: id, reason: nil)
+        timers.set(.minute(id), at: now.monotonic + Limits.recordInterval)
+    }
+
+    /// The shell says that a flow is over.
+    mutating func ended(_ id: FlowHandle, _ reason: CloseReason) {
+        guard let flow = flows[id] else { return }
+        // The shell hasn't joined the two, and so can't end the stream.
+        if flow.isOffered, let link = flow.link, let stream = flow.stream {
+            effects.append(.send(link, .reset(stream, reason)))
+        }
+        finish(id, reason)
+    }
+
+    /// Ends a flow by our decision: no byte moves after this, and both workloads see a reset.
+    mutating func cut(_ id: FlowHandle, _ reason: CloseReason, tellPeer: Bool) {
+        guard let flow = flows[id] else { return }
+        flow.permit?.revoke()
+        if tellPeer, let link = flow.link, let stream = flow.stream {
+            effects.append(.send(link, .reset(stream, reason)))
+        }
+        finish(id, reason)
+        effects.append(.cut(id, reason))
+    }
+
+    private mutating func finish(_ id: FlowHandle, _ reason: CloseReason) {
+        guard let flow = flows[id] else { return }
+        switch flow.phase {
+        case .open: record(.close, flow: id, reason: reason)
+        case .opening: record(.refused, flow: id, reason: reason)
+        case .waiting:
+            record(.refused, flow: id, reason: reason)
+            callees[flow.workload]?.waiting.removeAll { $0 == id }
+        }
+        if flow.port == .channels { channelsEnded(id, reason) }
+        timers.remove(.wait(id))
+        timers.remove(.answer(id))
+        timers.remove(.minute(id))
+        if flow.direction == .outbound { leave(id, reason) }
+        flow.permit?.revoke()
+        flows[id] = nil
+        if let link = flow.link, let stream = flow.stream { links.change(link) { $0.flows[stream] = nil } }
+    }
+
+    // MARK: Decisions
+
+    func decide(
+        _ direction: FlowDirection, _ workload: WorkloadName, _ port: ServicePort, on link: LinkID
+    ) -> Decision {
+        guard let peer = links[link]?.peer, peer.workload == workload else {
+            return .deny("no session", .sessionLost)
+        }
+        if port == .channels { return decideChannels(direction, with: peer) }
+        switch direction {
+        case .inbound: return authorizer.mayAccept(peer, port: port, at: now)
+        case .outbound:
+            guard let verdict = links[link]?.verdicts?.ports.first(where: { $0.port == port }) else {
+                return .deny("callee doesn't name this port")
+            }
+            switch verdict.verdict {
+            case .deny: return .deny("callee: \(verdict.rule)")
+            case .down, .allow: return authorizer.mayCall(peer, port: port, at: now)
+            }
+        }
+    }
+
+    /// Decides every live permit anew: still allowed, it is confirmed; otherwise its flow is cut.
+    mutating func redecide() {
+        var decisions: [DecisionKey: Decision] = [:]
+        var losers: [(FlowHandle, CloseReason)] = []
+        var rules: [FlowHandle: String] = [:]
+        for (id, flow) in flows {
+            guard let permit = flow.permit, let link = flow.link else { continue }
+            let key = DecisionKey(direction: flow.direction, port: flow.port, link: link)
+            let decision = decisions[key] ?? decide(flow.direction, flow.workload, flow.port, on: link)
+            decisions[key] = decision
+            if decision.isAllowed {
+                permit.confirm()
+                if decision.rule != flow.rule { rules[id] = decision.rule }
+            } else {
+                permit.revoke()
+                losers.append((id, decision.reason))
+            }
+        }
+        for (id, rule) in rules { flows[id]?.rule = rule }
+        // A record, a frame to the peer and the cut itself: where thousands lose, growing costs as much again.
+        effects.reserveCapacity(effects.count + 3 * losers.count)
+        for (id, reason) in losers.sorted(by: { $0.0 < $1.0 }) {
+            if flows[id]?.isOffered == true {
+                move(id, reason, tellPeer: true)
+            } else {
+                cut(id, reason, tellPeer: true)
+            }
+        }
+        decideReplicas()
+    }
+
+    private struct DecisionKey: Hashable {
+        var direction: FlowDirection
+        var port: ServicePort
+        var link: LinkID
+    }
+}

@@ -1,0 +1,392 @@
+// Sessions: heads, leases, verdicts.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    mutating func established(_ id: LinkID, _ session: SessionPeer, _ path: LinkPath) {
+        guard !isStopping, let subject = PolicySubject(session.certificate), problem(of: session) == nil
+        else { return drop(id, .untrusted) }
+        guard !isOwnCertificateOver else { return drop(id, .expiry) }
+        let workload = subject.workload
+        if authorizer.isRevoked(subject) || authorizer.isOwnRevoked {
+            log(.warning, "session with \(workload) refused: the certificate is revoked")
+            return drop(id, .revocation)
+        }
+        let rival = rival(of: id, session)
+        let dialled = dialledInstance(of: id)
+        dialEnded(id, dialled)
+        if let dialled { callees[dialled.name]?.providers[dialled.instance]?.failures = 0 }
+        var link = Link(phase: .established, establishedAt: now.monotonic)
+        link.path = path
+        link.hearing.heardAt = now.monotonic
+        link.ways.own = places.addresses
+        if let (name, instance) = dialled ?? awaitedInstance(of: id) {
+            link.obstacle = obstacle(to: instance, of: name, path)
+            endAttempts(besides: id, to: instance, of: name)
+        }
+        timers.remove(.awaitedCall(id))
+        link.session = session
+        link.peer = Authorizer.Peer(
+            subject: subject, notAfter: session.notAfter, head: nil,
+            leaseEnd: now.monotonic + Limits.lease)
+        link.ways.theirs =
+            dialled.flatMap { callees[$0.name]?.providers[$0.instance]?.announcement.addresses } ?? []
+        link.route.version = VersionPrefix(stated: subject.version)
+        link.route.zone = subject.instance.flatMap { callees[workload]?.providers[$0]?.announcement.zone }
+        links[id] = link
+        timers.set(.lease(id), at: now.monotonic + Limits.lease)
+        armExpiry(of: id)
+        stateHead(on: id)
+        stateBundle(on: id)
+        if let beacon = exchange?.freshness.beacon { effects.append(.send(id, .policy(.beacon(beacon)))) }
+        log(.info, "session with \(workload) established\(path == .direct ? "" : ", \(path.rawValue)")")
+        seekBetterWay(than: id)
+        if let rival, isBetter(path, than: rival) {
+            retire(rival, inFavourOf: id, or: rival)
+        } else if let rival, isAbandoned(rival), links[rival]?.replicaPermit != nil {
+            // The state's way stays until the new one has its permit.
+            retire(rival, inFavourOf: id, or: rival)
+        } else if let rival, isAbandoned(rival) {
+            giveWay(rival, to: id)
+        } else if let rival {
+            retire(loser(between: id, and: rival), inFavourOf: id, or: rival)
+        } else if callees[workload] != nil {
+            use(id, for: workload)
+        }
+        decideReplicas()
+    }
+
+    /// Another session with the same instance, that new flows use.
+    private func rival(of id: LinkID, _ session: SessionPeer) -> LinkID? {
+        links.first {
+            $0.key != id && !$0.value.isRetired
+                && $0.value.session?.certificate.instance == session.certificate.instance
+                && $0.value.session?.certificate.identity == session.certificate.identity
+        }?.key
+    }
+
+    /// An older session gives way to a new one at once: nobody would have dialled while it was of use.
+    private func isAbandoned(_ rival: LinkID) -> Bool {
+        guard let rival = links[rival] else { return false }
+        return rival.hearing.isMute || now.monotonic - rival.establishedAt > Limits.simultaneousDial
+    }
+
+    /// Of two sessions dialled at once, the one dialled by the lower static key stays.
+    private func loser(between new: LinkID, and old: LinkID) -> LinkID {
+        guard let first = links[old]?.session, let second = links[new]?.session, let credential else {
+            return new
+        }
+        if isBetter(links[old]?.path ?? .direct, than: new) { return new }
+        func dialler(_ session: SessionPeer) -> [UInt8] {
+            session.isInitiator ? credential.staticKey.publicKey.bytes : session.staticKey.bytes
+        }
+        return dialler(first).lexicographicallyPrecedes(dialler(second)) ? new : old
+    }
+
+    /// Opens no more flows on `loser`. Those that it has go on, and the peer may open more until it has
+    /// seen the other session too; then, without flows, it is closed.
+    mutating func retire(_ loser: LinkID, inFavourOf first: LinkID, or second: LinkID) {
+        let winner = loser == first ? second : first
+        links[loser]?.isRetired = true
+        timers.set(.retirement(loser), at: now.monotonic + Limits.simultaneousDial)
+        replace(loser, by: winner)
+    }
+
+    /// What the callee said on `old` holds until it speaks on `new`: listeners stay open.
+    private mutating func replace(_ old: LinkID, by new: LinkID) {
+        guard let name = links[new]?.peer?.workload, let callee = callees[name] else { return }
+        let said = links[old]?.verdicts
+        if links[new]?.verdicts == nil { links[new]?.verdicts = said }
+        if let place = callee.sessions.firstIndex(of: old) {
+            if callee.sessions.contains(new) {
+                callees[name]?.sessions.remove(at: place)
+            } else {
+                callees[name]?.sessions[place] = new
+            }
+        }
+        use(new, for: name)
+    }
+
+    mutating func retirementDue(_ id: LinkID) {
+        guard let link = links[id], link.isRetired else { return }
+        guard link.flows.isEmpty else {
+            return timers.set(.retirement(id), at: now.monotonic + Limits.simultaneousDial)
+        }
+        close(id, .duplicate)
+    }
+
+    /// Refuses a session before it is in use.
+    private mutating func drop(_ id: LinkID, _ reason: CloseReason) {
+        effects.append(.closeLink(id, reason))
+        let dialled = dialledInstance(of: id)
+        forgetReplica(on: id)
+        links[id] = nil
+        dialEnded(id, dialled)
+        guard let dialled else { return }
+        redial(dialled.name, dialled.instance)
+        settle(dialled.name)
+    }
+
+    /// `id` may carry flows to `name` from now on.
+    mutating func use(_ id: LinkID, for name: WorkloadName) {
+        guard let callee = callees[name] else { return }
+        if !callee.sessions.contains(id) { callees[name]?.sessions.append(id) }
+        callees[name]?.problem = nil
+        callees[name]?.isWanted = true
+        introduce(id, to: name)
+    }
+
+    mutating func renewed(_ id: LinkID, _ session: SessionPeer) {
+        guard links[id]?.peer != nil else { return }
+        guard problem(of: session) == nil else { return close(id, .untrusted) }
+        links[id]?.session = session
+        links[id]?.peer?.notAfter = session.notAfter
+        if let subject = PolicySubject(session.certificate) {
+            links[id]?.peer?.subject = subject
+            if authorizer.isRevoked(subject) { return close(id, .revocation) }
+        }
+        armExpiry(of: id)
+        authorizer.raise()
+        redecide()
+    }
+
+    mutating func closed(_ id: LinkID, _ reason: CloseReason, _ detail: String) {
+        guard let link = links[id] else { return }
+        let name = dialledInstance(of: id)?.name ?? link.peer?.workload
+        let failures = dialFailures(before: id)
+        // A peer that has vanished is dialled for as long as it is announced: the 1st, 2nd, 4th, 8th … failure is told.
+        if failures & (failures &+ 1) == 0 {
+            let times = failures == 0 ? "" : " (\(failures + 1) times since it was last reached)"
+            log(
+                .info,
+                "session with \(name?.description ?? "a peer") closed: \(reason.name) \(detail)\(times)")
+        }
+        // Where there is a session, a better way was looked for.
+        if let dialled = dialledInstance(of: id)?.name, callees[dialled]?.sessions.isEmpty == true {
+            callees[dialled]?.problem = detail.isEmpty ? reason.name : detail
+        }
+        forget(id, .sessionLost)
+    }
+
+    /// How many dials of the same instance have failed before this one; 0 for what has been a session.
+    private func dialFailures(before id: LinkID) -> UInt64 {
+        switch links[id]?.phase {
+        case .dialling(let name, let instance)?: callees[name]?.providers[instance]?.failures ?? 0
+        case .diallingReplica(let instance)?: replicas[instance]?.failures ?? 0
+        case .diallingListener(let instance)?: channels.listeners[instance]?.failures ?? 0
+        case .awaitingCall?, .established?, nil: 0
+        }
+    }
+
+    /// Ends a session that is in use, and everything on it. `closeLink` says goodbye.
+    mutating func close(_ id: LinkID, _ reason: CloseReason) {
+        forget(id, reason == .duplicate ? .sessionLost : reason)
+        effects.append(.closeLink(id, reason))
+    }
+
+    private mutating func forget(_ id: LinkID, _ reason: CloseReason) {
+        guard let link = links[id] else { return }
+        let carried = link.flows.values.sorted()
+        let offered = carried.filter { flows[$0]?.isOffered == true }
+        for flow in carried where flows[flow]?.isOffered != true { cut(flow, reason, tellPeer: false) }
+        forgetReplica(on: id)
+        let dialled = dialledInstance(of: id)
+        links[id] = nil
+        for timer in [Timer.lease(id), .headDue(id), .peerExpiry(id), .retirement(id)] {
+            timers.remove(timer)
+        }
+        timers.remove(.better(id))
+        timers.remove(.awaitedCall(id))
+        timers.remove(.word(id))
+        reinstate(insteadOf: link)
+        policyPeerLeft(.link(id))
+        dialEnded(id, dialled)
+        if let dialled { redial(dialled.name, dialled.instance) }
+        if let name = link.peer?.workload, callees[name]?.sessions.contains(id) == true {
+            callees[name]?.sessions.removeAll { $0 == id }
+            reviewAwaited(of: name)
+            noAnswerComes(from: id, name)
+            if !hasSpoken(name) { callees[name]?.isSettled = false }
+            if let instance = link.session?.certificate.instance { redial(name, instance) }
+            refreshListeners(of: name)
+            connect(name)
+        }
+        // What was only asked for goes to another instance, or waits for the next session.
+        for flow in offered { move(flow, reason, tellPeer: false) }
+        if let name = dialled?.name ?? link.peer?.workload { settle(name) }
+        decideReplicas()
+    }
+
+    // MARK: Heads and leases
+
+    mutating func stateHead(on id: LinkID) {
+        guard links[id]?.peer != nil, !policyHeads.isEmpty else { return }
+        // Two policies of one epoch are both stated: whoever has one of them hears of the other.
+        for head in policyHeads { effects.append(.send(id, .head(head))) }
+        timers.set(.headDue(id), at: now.monotonic + Limits.lease / 3)
+    }
+
+    private mutating func heard(_ head: PolicyHead, on id: LinkID) {
+        links[id]?.peer?.head = head
+        links[id]?.peer?.statedAt = now.monotonic
+        agree(on: head, statedAt: now.monotonic, on: id)
+        policyOffered(head, by: .link(id))
+        decideReplicas()
+        if let name = links[id]?.peer?.workload { settle(name) }
+    }
+
+    mutating func leaseEnded(_ id: LinkID) {
+        guard let link = links[id] else { return }
+        log(
+            .warning,
+            "\(link.peer?.workload.description ?? "a peer") stated no equal policy head for a lease, session closed"
+        )
+        close(id, .lease)
+    }
+
+    // MARK: Frames
+
+    mutating func received(_ frame: ControlFrame, on id: LinkID) {
+        guard links[id]?.peer != nil else { return }
+        heard(from: id)
+        switch frame {
+        case .head(let head): heard(head, on: id)
+        case .policy(.head(let head)): heard(head, on: id)
+        case .policy(let message): policyMessage(message, from: .link(id))
+        case .bundle(let number): links[id]?.peerBundle = number
+        // The link's own, with the datagrams.
+        case .port, .socket, .account, .borrows: break
+        case .calls(let interest): wanted(interest, nil, by: id)
+        case .ask(let interest, let question): wanted(interest, question, by: id)
+        case .verdicts(let verdicts): heard(verdicts, on: id)
+        case .accepted(let stream): accepted(stream, on: id)
+        case .reset(let stream, let reason): resetByPeer(stream, reason, on: id)
+        case .goodbye(let reason):
+            log(.debug, "goodbye from \(links[id]?.peer?.workload.description ?? "a peer"): \(reason.name)")
+        case .state(let message): replicated(message, on: id)
+        case .open: log(.warning, "open frame outside inboundOpen, ignored")
+        }
+    }
+
+    // MARK: Verdicts, as callee
+
+    private mutating func wanted(_ interest: CallInterest, _ question: UInt64?, by id: LinkID) {
+        links[id]?.interest = interest
+        number(id)
+        links[id]?.sentVerdicts = nil
+        if let question, question > 0 || links[id]?.question == nil {
+            links[id]?.question = Link.Question(number: question)
+        }
+        lookForPorts()
+        probeClosedPorts()
+        // A question is answered by what is seen now.
+        if question == nil { sendVerdicts(on: id) } else { effects.append(.sayWhenSeen(id)) }
+    }
+
+    mutating func portsSeen(by id: LinkID) {
+        links[id]?.question?.isSeen = true
+        sendVerdicts(on: id)
+    }
+
+    /// Tells the peer what it may do here, where that differs from what it was told last.
+    mutating func sendVerdicts(on id: LinkID) {
+        guard let link = links[id], let peer = link.peer, let interest = link.interest,
+            let head = policyHead, !isAwaitingPorts
+        else { return }
+        let ports = portsNamed(by: interest).map { port in
+            let decision = authorizer.mayServe(peer, port: port, at: now)
+            let isDown = isWithheld || isLeaving || downPorts.contains(port)
+            let verdict: Verdicts.Verdict = decision.isAllowed ? (isDown ? .down : .allow) : .deny
+            return Verdicts.Port(
+                port: port, verdict: verdict, rule: decision.rule,
+                isStarting: verdict == .allow ? startingPorts[port] != nil : verdict == .down && isLeaving)
+        }
+        let load = load(toldOn: link)
+        let question = link.question.flatMap { $0.isSeen ? $0.number : nil }
+        guard
+            question != nil || link.sentVerdicts?.ports != ports || link.sentVerdicts?.head != head
+                || load.differs(from: link.sentVerdicts?.load)
+        else { return }
+        let verdicts = Verdicts(
+            head: head, decisionEpoch: decisionEpoch.number, ports: ports, load: load, question: question)
+        links[id]?.sentVerdicts = verdicts
+        if question != nil { links[id]?.question = nil }
+        for port in ports where port.verdict == .deny {
+            recordDenied(port.port, rule: port.rule, on: id, .inbound, epoch: verdicts.decisionEpoch)
+        }
+        effects.append(.send(id, .verdicts(verdicts)))
+    }
+
+    private func portsNamed(by interest: CallInterest) -> [ServicePort] {
+        switch interest {
+        case .anyPort: return serves.sorted()
+        case .ports(let numbers):
+            return numbers.sorted().flatMap { number in
+                let served = serves.filter { $0.port == number }.sorted()
+                return served.isEmpty ? [ServicePort(number, .tcp)] : served
+            }
+        }
+    }
+
+    mutating func sendAllVerdicts() {
+        for id in links.keys.sorted() { sendVerdicts(on: id) }
+    }
+
+    // MARK: Verdicts, as caller
+
+    private mutating func heard(_ verdicts: Verdicts, on id: LinkID) {
+        guard let link = links[id], let name = link.peer?.workload, let callee = callees[name],
+            callee.sessions.contains(id)
+        else { return }
+        let lost = Set((link.verdicts?.ports ?? []).filter { $0.verdict != .deny }.map(\.port))
+        links[id]?.verdicts = verdicts
+        if verdicts.question != nil { links[id]?.answersQuestions = true }
+        heard(verdicts.load, on: id)
+        let open = ports(of: name).filter { $0.verdict != .deny }.map(\.port)
+        // Where the shell tells what was tried, that is on record, and nothing that wasn't.
+        for port in verdicts.ports
+        where port.verdict == .deny && callee.interest.covers(port.port) && !open.contains(port.port)
+            && !seesRefusedDials
+        {
+            recordDenied(port.port, rule: port.rule, on: id, .outbound, epoch: verdicts.decisionEpoch)
+        }
+        reviewAwaited(of: name)
+        refreshListeners(of: name)
+        let stillOpen = Set(verdicts.ports.filter { $0.verdict != .deny }.map(\.port))
+        if !lost.isSubset(of: stillOpen) {
+            authorizer.raise()
+            redecide()
+        }
+        answered(verdicts.question, by: id, name)
+        // One that takes nothing leaves room for another.
+        if isUseless(id) { connect(name) }
+        settle(name)
+    }
+
+    /// One record a denied port, session and decision epoch.
+    private mutating func recordDenied(
+        _ port: ServicePort, rule: String, on id: LinkID, _ direction: FlowDirection, epoch: UInt64
+    ) {
+        guard var link = links[id], let peer = link.peer?.workload else { return }
+        if link.deniedEpoch != epoch {
+            link.deniedEpoch = epoch
+            link.denied = []
+        }
+        let isNew = link.denied.insert(port).inserted
+        links[id] = link
+        guard isNew else { return }
+        // Of a flow that doesn't come about only the dialled port is known.
+        let own = ownAddress.map { Endpoint($0, direction == .inbound ? port.port : 0) }
+        let other = addresses?.address(of: peer).map {
+            Endpoint(IPAddress(v4: $0), direction == .outbound ? port.port : 0)
+        }
+        record(
+            .denied, direction: direction, port: port, workload: peer, link: id, flow: nil,
+            source: direction == .outbound ? own : other,
+            destination: direction == .outbound ? other : own, rule: rule, isAllowed: false,
+            reason: .policy, permit: nil, since: now.monotonic)
+    }
+}

@@ -1,0 +1,79 @@
+// Clients from outside the mesh: by which rules they come in, and what is written down of them.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    /// Hands the door new rules where anything has changed that they rest on.
+    mutating func adaptDoor() {
+        let rules = PortProxyRules(
+            entries: configuration.publish.enumerated().map { index, publication in
+                PortProxyRules.Entry(
+                    publication: publication,
+                    decision: isUnrecordable
+                        ? .deny("records can't be kept", .unrecorded)
+                        : authorizer.mayEnter(publication, index, at: now),
+                    way: configuration.way(of: publication))
+            }, own: ownAddress)
+        guard rules != portProxyRules else { return }
+        portProxyRules = rules
+        for id in flows.filter({ $0.value.entrance != nil }).keys.sorted() {
+            guard let flow = flows[id], let line = flow.entrance else { continue }
+            let decision = rules.decision(line, client: flow.source.address)
+            if !decision.isAllowed { cut(id, decision.reason, tellPeer: true) }
+        }
+        effects.append(.openPortProxy(rules))
+    }
+
+    /// A client came to a port that leads to a callee: its connection is a flow like one of the own program.
+    mutating func clientCame(_ id: FlowHandle, _ client: Endpoint, by line: Publication) {
+        let decision = portProxyRules.decision(line, client: client.address)
+        guard decision.isAllowed else { return effects.append(.cut(id, decision.reason)) }
+        guard !isStopping, let name = line.callee, let callee = callees[name] else {
+            return effects.append(.cut(id, .policy))
+        }
+        var flow = Flow(
+            direction: .outbound, workload: name, port: ServicePort(line.target, line.port.protocol),
+            source: client, destination: Endpoint(IPAddress(v4: callee.address), line.target),
+            phase: .waiting, since: now.monotonic)
+        flow.entrance = line
+        begin(id, flow)
+    }
+
+    mutating func cameToPortProxy(_ reports: [PortProxyReport]) {
+        for report in reports {
+            if let record = record(of: report, at: now) { effects.append(.record(record)) }
+        }
+    }
+
+    /// Nil before the first certificate, when nobody comes in.
+    package func record(of report: PortProxyReport, at now: Now) -> FlowRecord? {
+        guard let credential else { return nil }
+        let own = credential.certificate
+        let way =
+            report.callee.map { PortTarget(port: report.port, callee: $0, target: report.port.port) }
+            ?? portProxyRules.way(of: report.port)
+        let callee = way.map {
+            SPIFFEIdentity(trustDomain: own.contents.trustDomain, subject: .workload($0.callee)).description
+        }
+        let port = way.map { ServicePort($0.target, report.port.protocol) } ?? report.port
+        let (event, reason): (FlowRecord.Event, CloseReason?) =
+            switch report.event {
+            case .opened: (.open, nil)
+            case .closed(let reason): (.close, reason)
+            case .refused(let reason): (reason == .workloadRefused ? .refused : .denied, reason)
+            }
+        return FlowRecord(
+            time: now.wall, event: event, flow: nil, direction: .inbound, port: port,
+            source: FlowRecord.End(identity: "", version: "", endpoint: report.client),
+            destination: FlowRecord.End(
+                identity: callee ?? own.subjectText, version: callee == nil ? own.workloadVersion : "",
+                endpoint: ownAddress.map { Endpoint($0, report.port.port) }),
+            isAllowed: event != .denied, rule: report.rule,
+            head: policyHead ?? credential.policyHead, decisionEpoch: decisionEpoch.number,
+            bytesSent: report.sent, bytesReceived: report.received,
+            durationMilliseconds: report.milliseconds, reason: reason)
+    }
+}

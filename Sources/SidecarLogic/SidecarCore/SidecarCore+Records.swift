@@ -1,0 +1,71 @@
+// What is written down of a flow, at both of its ends.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    /// - Parameter isCounted: with what has moved so far, for which the kernel may have to be asked.
+    mutating func record(
+        _ event: FlowRecord.Event, flow id: FlowHandle, reason: CloseReason?, isCounted: Bool = true
+    ) {
+        guard let flow = flows[id] else { return }
+        // Without a callee nobody has decided.
+        let rule = event == .refused && flow.rule.isEmpty ? absence(of: flow.workload) : flow.rule
+        record(
+            event, direction: flow.direction, port: flow.port.recorded, workload: flow.workload,
+            link: flow.link,
+            flow: flow.id, source: flow.source, destination: flow.destination, rule: rule,
+            isAllowed: flow.permit != nil, reason: reason, permit: isCounted ? flow.permit : nil,
+            since: flow.since)
+    }
+
+    /// Whether no flow may open, since its records might be lost.
+    var isUnrecordable: Bool { isRecordingPressed && configuration.records == .required }
+
+    mutating func recordsPressed(_ isPressed: Bool) {
+        let before = isUnrecordable
+        isRecordingPressed = isPressed
+        guard isUnrecordable != before else { return }
+        let what =
+            isPressed
+            ? "records can't be written, and the config requires them: no flow opens until they can"
+            : "records are written again: flows open again"
+        adaptEgressToRecords()
+        log(isPressed ? .error : .notice, what)
+    }
+
+    /// Nil where there is no such session any more.
+    func flowID(of stream: StreamID, on link: LinkID) -> FlowID? {
+        links[link]?.session.map { FlowID(handshakeHash: $0.handshakeHash, stream: stream) }
+    }
+
+    mutating func record(
+        _ event: FlowRecord.Event, direction: FlowDirection, port: ServicePort, workload: WorkloadName,
+        link: LinkID?, flow: FlowID?, source: Endpoint?, destination: Endpoint?, rule: String,
+        isAllowed: Bool, reason: CloseReason?, permit: FlowPermit?, since: MonotonicTime
+    ) {
+        guard let own = credential?.certificate, let head = policyHead ?? credential?.policyHead else {
+            return
+        }
+        let certificate = link.flatMap { links[$0]?.session?.certificate }
+        let ownEnd = (own.subjectText, own.workloadVersion)
+        let peerEnd = (
+            certificate?.subjectText
+                ?? SPIFFEIdentity(trustDomain: own.trustDomain, subject: .workload(workload)).description,
+            certificate?.workloadVersion ?? ""
+        )
+        let (from, to) = direction == .outbound ? (ownEnd, peerEnd) : (peerEnd, ownEnd)
+        effects.append(
+            .record(
+                FlowRecord(
+                    time: now.wall, event: event, flow: flow, direction: direction, port: port,
+                    source: FlowRecord.End(identity: from.0, version: from.1, endpoint: source),
+                    destination: FlowRecord.End(identity: to.0, version: to.1, endpoint: destination),
+                    isAllowed: isAllowed, rule: rule, head: head,
+                    decisionEpoch: decisionEpoch.number, bytesSent: permit?.bytesSent ?? 0,
+                    bytesReceived: permit?.bytesReceived ?? 0,
+                    durationMilliseconds: (now.monotonic - since).milliseconds, reason: reason)))
+    }
+}

@@ -1,0 +1,148 @@
+// Flows among the instances of a callee: what is known of each, and which one is chosen.
+//
+// `InstanceChoice` has the rules. What they go by comes from three places: the policy (shares of versions), the instance
+// (its version by its certificate, its host by the issuer, its zone by its announcement, its load by its verdicts) and
+// the own flows (latency and failures).
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    /// What a callee's flows are led by.
+    struct CalleeRoutes {
+        /// By instance and port; of those that are announced or connected.
+        var experiences: [InstancePort: InstanceExperience] = [:]
+        /// Begins with the first flow that has a choice of versions.
+        var spread: FlowSpread?
+        var versions: [VersionPrefix: VersionAddress] = [:]
+    }
+
+    struct InstancePort: Hashable {
+        var instance: InstanceID
+        var port: ServicePort
+    }
+
+    struct LinkRoute {
+        var version: VersionPrefix?
+        /// As it was announced when the session began.
+        var zone: Zone?
+        /// The number by which this sidecar knows its caller.
+        var number: UInt32?
+        /// What the instance last said of itself, with the flows that it has from here left out.
+        var told: (load: InstanceLoad, others: Int, at: MonotonicTime)?
+    }
+
+    struct FlowRoute {
+        /// It was dialled by the name of a version.
+        var version: VersionPrefix?
+        /// Which share it falls into; the same wherever it has to go.
+        var point: UInt64?
+        /// The instance that has it, or is asked.
+        var place: InstancePort?
+        var acceptedAt: MonotonicTime?
+        var isMeasured = false
+        /// The callee's side reset it.
+        var isReset = false
+    }
+
+    // MARK: The choice
+
+    /// Of the instances that take the flow at once.
+    mutating func choose(for id: FlowHandle) -> LinkID? {
+        guard let flow = flows[id] else { return nil }
+        let all = candidates(for: flow)
+        guard all.count > 1 else { return all.first?.link }
+        var split: (shares: VersionShares, point: UInt64)?
+        if flow.route.version == nil, let shares = splits[flow.workload] {
+            let point = flow.route.point ?? nextPoint(of: flow.workload)
+            flows[id]?.route.point = point
+            split = (shares, point)
+        }
+        return InstanceChoice.pick(all, split: split, at: now.monotonic, chances: &chances)?.link
+    }
+
+    private func candidates(for flow: Flow) -> [InstanceChoice.Candidate] {
+        (callees[flow.workload]?.sessions ?? []).compactMap { id in
+            guard !flow.refusals.contains(id), has(flow.route.version, id),
+                welcome(flow.port, on: id) == .open
+            else { return nil }
+            return candidate(id, flow.workload, flow.port)
+        }
+    }
+
+    func candidate(
+        _ id: LinkID, _ name: WorkloadName, _ port: ServicePort
+    ) -> InstanceChoice.Candidate? {
+        guard let link = links[id], let instance = link.session?.certificate.instance else { return nil }
+        let place = InstancePort(instance: instance, port: port)
+        return InstanceChoice.Candidate(
+            link: id, nearness: nearness(of: id), version: link.route.version,
+            experience: reviewed(callees[name]?.routes.experiences[place] ?? InstanceExperience()),
+            others: link.route.told.map { told in
+                Double(told.others)
+                    / (1 + (now.monotonic - told.at).seconds / InstanceExperience.memory.seconds)
+            } ?? 0)
+    }
+
+    /// The flow that tries an instance may have had its answer, and go on.
+    private func reviewed(_ experience: InstanceExperience) -> InstanceExperience {
+        guard let trial = experience.pause?.trial, flows[trial]?.permit?.bytesReceived ?? 0 > 0 else {
+            return experience
+        }
+        var experience = experience
+        experience.succeeded()
+        return experience
+    }
+
+    private mutating func nextPoint(of name: WorkloadName) -> UInt64 {
+        var spread = callees[name]?.routes.spread ?? newSpread(of: name)
+        defer { callees[name]?.routes.spread = spread }
+        return spread.next()
+    }
+
+    /// Of several instances that have numbered this caller, all callers go by the same one.
+    private mutating func newSpread(of name: WorkloadName) -> FlowSpread {
+        let numbers = (callees[name]?.sessions ?? []).compactMap { id -> (InstanceID, UInt32)? in
+            guard let link = links[id], let told = link.route.told,
+                let instance = link.session?.certificate.instance
+            else { return nil }
+            return (instance, told.load.caller)
+        }
+        let first = numbers.min { $0.0.bytes.lexicographicallyPrecedes($1.0.bytes) }
+        return first.map { FlowSpread(caller: UInt64($0.1)) } ?? FlowSpread(at: chances.next())
+    }
+
+    func has(_ version: VersionPrefix?, _ id: LinkID) -> Bool {
+        guard let version else { return true }
+        return links[id]?.route.version.map(version.covers) ?? false
+    }
+
+    func nearness(of id: LinkID) -> Nearness {
+        nearness(issuerKeyID: links[id]?.session?.certificate.issuerKeyID, zone(of: id))
+    }
+
+    private func nearness(issuerKeyID: [UInt8]?, _ zone: Zone?) -> Nearness {
+        if issuerKeyID != nil, issuerKeyID == credential?.certificate.issuerKeyID { return .host }
+        return zone != nil && zone == places.zone ? .zone : .elsewhere
+    }
+
+    func zone(of id: LinkID) -> Zone? {
+        guard let link = links[id], let certificate = link.session?.certificate,
+            let name = link.peer?.workload, let instance = certificate.instance
+        else { return nil }
+        let provider = callees[name]?.providers[instance]
+        return provider.map(\.announcement.zone) ?? link.route.zone
+    }
+
+    /// Near ones first, and else everybody in an order of his own: the first to answer gets a short caller's only flow.
+    func dialPlace(of instance: InstanceID, _ name: WorkloadName) -> UInt64 {
+        let provider = callees[name]?.providers[instance]
+        let nearness = nearness(
+            issuerKeyID: provider?.certificate.issuerKeyID, provider?.announcement.zone)
+        let seed = (instance.bytes + self.instance.bytes).reduce(UInt64(0)) { $0 &* 31 &+ UInt64($1) }
+        var order = SeededRandom(seed: seed)
+        return UInt64(nearness.rawValue) << 62 | order.next() >> 2
+    }
+}

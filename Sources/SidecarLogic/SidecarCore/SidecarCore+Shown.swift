@@ -1,0 +1,47 @@
+// What is shown of a callee's instances: by `mesh ping`, `mesh status` and the metrics.
+
+import Identity
+import Primitives
+import SidecarProtocol
+
+extension SidecarCore {
+    /// Those with a session. All ports of an instance count together: the latency is the longest, and one that is left
+    /// out is told of.
+    func instances(of name: WorkloadName) -> [MeshStatus.CalleeInstance] {
+        guard let callee = callees[name] else { return [] }
+        return callee.sessions.compactMap { id in
+            guard let session = links[id]?.session, let instance = session.certificate.instance else {
+                return nil
+            }
+            let known = callee.routes.experiences.filter { $0.key.instance == instance }.map(\.value)
+            let pause = known.first { $0.isLeftOut(at: now.monotonic) }?.pause
+            return .init(
+                instance: instance, link: id, version: session.certificate.workloadVersion,
+                host: session.issuer.hostName, zone: zone(of: id), nearness: nearness(of: id),
+                latency: known.compactMap(\.measured).max(), open: known.reduce(0) { $0 + $1.open },
+                taken: known.reduce(0) { $0 &+ $1.taken }, failed: known.reduce(0) { $0 &+ $1.failed },
+                pauses: known.reduce(0) { $0 &+ $1.pauses }, leftOut: pause?.reason)
+        }
+    }
+
+    /// Those that announce themselves, and have no session with this sidecar.
+    func unconnectedInstances(of name: WorkloadName) -> [PeerView.Unconnected] {
+        guard let callee = callees[name] else { return [] }
+        let connected = Set(callee.sessions.compactMap { links[$0]?.session?.certificate.instance })
+        return callee.providers.filter { !connected.contains($0.key) && now.monotonic < $0.value.expiry }
+            .sorted { $0.key.bytes.lexicographicallyPrecedes($1.key.bytes) }
+            .map { instance, provider in
+                let why =
+                    if provider.link != nil {
+                        "is being dialled"
+                    } else if provider.failures > 0 {
+                        "can't be reached" + (callee.problem.map { ": \($0)" } ?? "")
+                    } else {
+                        "isn't needed: \(connected.count) others have a session"
+                    }
+                return PeerView.Unconnected(
+                    instance: instance, version: provider.certificate.workloadVersion, host: provider.host,
+                    zone: provider.announcement.zone, why: why)
+            }
+    }
+}

@@ -1,0 +1,141 @@
+// One's own standing: certificates and announcements.
+
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+extension SidecarCore {
+    mutating func adopt(_ credential: Credential) {
+        let isFirst = self.credential == nil
+        let isOtherBundle = self.credential?.bundle != credential.bundle
+        formerStaticKey = self.credential?.staticKey
+        self.credential = credential
+        renewalProblem = nil
+        adoptFloor(of: credential, isFirst: isFirst)
+        adaptEgressToRevocation()
+        armOwnTimers()
+        if isOtherBundle { verifyPeers() }
+        if isFirst {
+            takeAddresses(in: credential.bundle.id)
+            openCallees()
+            if configuration.hasState {
+                effects.append(.listen(ranges.own.state.address, MeshRange.statePort))
+            }
+            if wantsIPv6 { openIPv6() }
+            allowLiterals()
+        }
+        for name in callees.keys.sorted() { subscribe(to: name) }
+        subscribeToReplicas()
+        adaptChannels()
+        // Hosts may have announced theirs under roots that weren't known here.
+        if isOtherBundle, !isFirst { hearAnnouncements() }
+        redecide()
+        register()
+        sendAllVerdicts()
+        for id in links.keys.sorted() { stateHead(on: id) }
+        for name in callees.keys.sorted() { connect(name) }
+    }
+
+    private mutating func takeAddresses(in domain: TrustDomainID) {
+        if var restoredAddresses, restoredAddresses.domain == domain, restoredAddresses.range == ranges.own,
+            restoredAddresses.address(of: configuration.workload) != nil
+        {
+            restoredAddresses.own = configuration.workload
+            addresses = restoredAddresses
+        } else {
+            addresses = VirtualAddresses(domain: domain, own: configuration.workload, range: ranges.own)
+            persistAddresses()
+        }
+        addresses?.alias = ranges.alias
+    }
+
+    // MARK: Announcing
+
+    mutating func announce(at places: Places) {
+        let isElsewhere = !self.places.addresses.isEmpty && self.places.addresses != places.addresses
+        self.places = places
+        register()
+        if isElsewhere { hostMoved() }
+    }
+
+    /// Tells the node who we are, and where, if we serve anything.
+    mutating func register() {
+        guard let credential, isNodeConnected, !isStopping else { return }
+        announcedSequence += 1
+        let tombstone = Tombstone(
+            certificate: credential.certificate, incarnation: incarnation, sequence: announcedSequence
+        ).signed(by: credential.signingKey)
+        effects.append(
+            .register(
+                announcements: topicsToAnnounceOn.compactMap { announcement(on: $0, by: credential) },
+                certificates: ([credential.certificate] + credential.chain).map(\.encoded),
+                tombstone: tombstone))
+        timers.set(.announcement, at: now.monotonic + Limits.announcementRenewal)
+    }
+
+    private var topicsToAnnounceOn: [String] {
+        guard configuration.isNamed, !places.all.isEmpty, !authorizer.isOwnRevoked else { return [] }
+        return
+            (configuration.isServer && !isWithheld ? [TopicName.service(configuration.workload)] : [])
+            + (isReplica ? [TopicName.state(configuration.workload)] : [])
+            + (announcesChannels ? [TopicName.channels(configuration.workload.namespace)] : [])
+    }
+
+    private mutating func announcement(on topic: String, by credential: Credential) -> [UInt8]? {
+        let left = now.wall.span(until: credential.validUntil)
+        guard left > .seconds(0) else { return nil }
+        var announcement = Announcement(
+            topic: TopicID(name: topic, key: credential.discoveryKey),
+            certificate: credential.certificate, incarnation: incarnation, sequence: announcedSequence,
+            timeToLive: min(Limits.announcementLife, left),
+            endpoints: Array(places.all.prefix(Limits.announcementEndpointsMaximum)),
+            versions: Limits.wireVersions)
+        announcement.mark(relays: places.relays)
+        if topic == TopicName.channels(configuration.workload.namespace) {
+            announcement.mark(subscribes: configuration.subscribes, key: credential.discoveryKey)
+        }
+        announcement.mark(zone: places.zone)
+        if places.zone != nil, let bytes = try? announcement.signed(by: credential.signingKey) {
+            return bytes
+        }
+        // Long names and many addresses may leave no room for it.
+        announcement.mark(zone: nil)
+        do { return try announcement.signed(by: credential.signingKey) } catch {
+            log(.error, "can't announce: \(error)")
+            return nil
+        }
+    }
+
+    /// What is connected stays, and new flows go to other instances, or are refused.
+    mutating func readiness(_ isReady: Bool) {
+        guard isWithheld == isReady else { return }
+        isWithheld = !isReady
+        register()
+        sendAllVerdicts()
+    }
+
+    // MARK: The end
+
+    mutating func stop() {
+        guard !isStopping else { return }
+        for name in callees.keys.sorted() {
+            for query in callees[name]?.queries ?? [] {
+                effects.append(.answer(query, .serverFailure))
+            }
+        }
+        for id in flows.keys.sorted() { cut(id, .shutdown, tellPeer: true) }
+        recordRepetitions()
+        if let credential, isNodeConnected {
+            let tombstone = Tombstone(
+                certificate: credential.certificate, incarnation: incarnation,
+                sequence: announcedSequence
+            ).signed(by: credential.signingKey)
+            effects.append(.withdraw(tombstone: tombstone))
+        }
+        isStopping = true
+        for name in callees.keys.sorted() { refreshListeners(of: name) }
+        for id in links.keys.sorted() { close(id, .shutdown) }
+        effects.append(.stopped)
+    }
+}

@@ -1,0 +1,23 @@
+import Identity
+import Primitives
+
+extension IssuerDomain {
+    /// Renews the issuer's certificate under the same key. Nil where only an offline root could.
+    package func renewed(
+        at now: WallTime, for life: MonotonicTime.Span = Limits.issuerLifetime, serial: UInt64
+    ) throws(CertificateError) -> IssuerDomain? {
+        guard let root = activeRoot, case .host(let host)? = issuerCertificate.subject else { return nil }
+        var domain = self
+        guard let rootKey else {
+            let own = HostRegister.Host(
+                name: host, key: issuerKey.publicKey, names: issuerCertificate.names, joined: now)
+            domain.issuerCertificate = try own.certificate(
+                of: bundle.trustDomain, by: root, at: now, for: life, serial: serial)
+            return domain
+        }
+        domain.issuerCertificate = try IssuerDomain.issuerCertificate(
+            of: bundle.trustDomain, host: host, key: issuerKey.publicKey, rootKey: rootKey, at: now,
+            serial: serial)
+        return domain
+    }
+}

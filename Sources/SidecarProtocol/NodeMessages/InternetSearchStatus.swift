@@ -1,0 +1,69 @@
+// How the search for other hosts on the internet goes, as `mesh node status` and `mesh check` tell it; and under which
+// key of the hash table the hosts of a domain leave their addresses.
+
+import Identity
+import Primitives
+import Workloads
+
+package struct InternetSearchStatus: Hashable, Sendable {
+    /// What keeps this host from searching; empty where nothing does.
+    package var problem = ""
+    /// Searches that have ended.
+    package var searches: UInt64 = 0
+    /// Nodes of the hash table that have answered the last search.
+    package var answered: UInt64 = 0
+    /// Nodes that keep this host's address since.
+    package var kept: UInt64 = 0
+    /// Addresses that were found and aren't forgotten yet; anybody may have left them.
+    package var found: UInt64 = 0
+    /// Of the found addresses those by which a host of the domain is connected.
+    package var met: UInt64 = 0
+
+    package init() {}
+
+    private static let numbers: [any WritableKeyPath<Self, UInt64> & Sendable] = [
+        \.searches, \.answered, \.kept, \.found, \.met,
+    ]
+
+    var item: CBOR {
+        .array([.text(problem)] + InternetSearchStatus.numbers.map { .unsigned(self[keyPath: $0]) })
+    }
+
+    /// Nil for what only later versions write.
+    init?(_ item: CBOR) {
+        guard case .array(let items) = item, items.count > InternetSearchStatus.numbers.count,
+            case .text(let problem) = items[0]
+        else { return nil }
+        self.problem = problem
+        for (place, item) in zip(InternetSearchStatus.numbers, items.dropFirst()) {
+            guard case .unsigned(let number) = item else { return nil }
+            self[keyPath: place] = number
+        }
+    }
+}
+
+extension DiscoveryKey {
+    /// The 20 bytes under which the hosts of this domain find each other on a day: who doesn't know the domain can neither
+    /// guess them, nor tell that those of two days belong together.
+    ///
+    /// - Parameter day: counted from 1970, in UTC.
+    package func meetingPlace(on day: Int64) -> [UInt8] {
+        let number = (0..<8).map { UInt8(truncatingIfNeeded: day >> (56 - 8 * $0)) }
+        return Array(
+            BLAKE2b.hash(Array("mesh/1 meeting place of a day".utf8) + number, key: bytes).prefix(20))
+    }
+
+    /// Today's, and that of the day whose beginning or end is nearer: not all clocks are right.
+    package func meetingPlaces(at now: WallTime) -> (today: [UInt8], other: [UInt8]) {
+        let halves = now.seconds / (12 * 60 * 60)
+        let day = halves / 2
+        return (meetingPlace(on: day), meetingPlace(on: halves % 2 == 0 ? day - 1 : day + 1))
+    }
+}
+
+extension NodeConfiguration {
+    /// Public nodes of the hash table by which every program begins that uses it.
+    package static let usualBootstrap = [
+        "router.bittorrent.com:6881", "dht.transmissionbt.com:6881", "dht.libtorrent.org:25401",
+    ]
+}

@@ -1,0 +1,187 @@
+// The hosts of the domain that this one has seen: for people, and to be found again when seeds have moved or ended.
+
+import Identity
+import Primitives
+
+package struct KnownHost: Hashable, Sendable {
+    package var name: String
+    /// The key id of its issuer, by which the policy revokes the host.
+    package var issuerKeyID: [UInt8]
+    /// Where its node listens; empty where it has never said so.
+    package var endpoints: [Endpoint]
+    /// Of its mesh; empty for releases that don't tell.
+    package var version: String
+    package var firstSeen: WallTime
+    package var lastSeen: WallTime
+    /// Connected with this host's node, or heard of through others'.
+    package var isHere = false
+    package var isOwn = false
+    /// Of its operator's and its policy key, by which it may operate the domain; empty where it has none.
+    package var keyIDs: [[UInt8]] = []
+    /// The workloads that it may run, by its issuer's certificate; empty where that isn't known. In the node's file alone,
+    /// as the next one is.
+    package var names: [IdentityPattern] = []
+    /// By its announcement.
+    package var readsSealedOrders = false
+
+    /// Seconds by which its clock was ahead of this host's when it last told it; 0 for less than two.
+    package var clockAhead: Int64 = 0
+
+    /// Whether it can do all that the first host can, but let others in.
+    package var mayOperate: Bool { keyIDs.count > 1 }
+
+    package init(
+        name: String, issuerKeyID: [UInt8], endpoints: [Endpoint] = [], version: String = "", at now: WallTime
+    ) {
+        self.name = name
+        self.issuerKeyID = issuerKeyID
+        self.endpoints = endpoints
+        self.version = version
+        (firstSeen, lastSeen) = (now, now)
+    }
+}
+
+package struct KnownHosts: Sendable {
+    package let domain: TrustDomainID
+    package private(set) var hosts: [String: KnownHost] = [:]
+
+    package init(domain: TrustDomainID) { self.domain = domain }
+
+    /// A host is here, or has said where it is.
+    ///
+    /// - Returns: whether anything but the time is news.
+    package mutating func saw(_ seen: KnownHost) -> Bool {
+        guard var known = hosts[seen.name], known.issuerKeyID == seen.issuerKeyID else {
+            if hosts.count >= Limits.registeredHostsMaximum { forgetOldest() }
+            hosts[seen.name] = seen
+            return true
+        }
+        known.lastSeen = max(known.lastSeen, seen.lastSeen)
+        let before = known
+        if !seen.endpoints.isEmpty { known.endpoints = seen.endpoints }
+        // Who says a version says all.
+        if !seen.version.isEmpty { (known.version, known.keyIDs) = (seen.version, seen.keyIDs) }
+        if !seen.names.isEmpty {
+            (known.names, known.readsSealedOrders) = (seen.names, seen.readsSealedOrders)
+        }
+        hosts[seen.name] = known
+        return known != before
+    }
+
+    package mutating func note(_ time: WallTime, of name: String, issuerKeyID: [UInt8], at now: WallTime) {
+        guard hosts[name]?.issuerKeyID == issuerKeyID else { return }
+        let ahead = time.milliseconds &- now.milliseconds
+        hosts[name]?.clockAhead = ahead.magnitude < 2_000 ? 0 : (ahead &+ ahead.signum() * 500) / 1_000
+    }
+
+    /// - Returns: whether there were such hosts.
+    package mutating func forget(issuers keyIDs: Set<[UInt8]>) -> Bool {
+        let count = hosts.count
+        hosts = hosts.filter { !keyIDs.contains($0.value.issuerKeyID) }
+        return hosts.count < count
+    }
+
+    private mutating func forgetOldest() {
+        let oldest = hosts.values.min { ($0.lastSeen, $0.name) < ($1.lastSeen, $1.name) }
+        if let oldest { hosts[oldest.name] = nil }
+    }
+}
+
+// MARK: - Encoding
+
+extension KnownHosts {
+    /// For the next node: `[1, domain id, [host…]]`.
+    package func encoded() -> [UInt8] {
+        CBOR.array([
+            .unsigned(1), .bytes(domain.bytes),
+            .array(hosts.values.sorted { $0.name < $1.name }.map(\.savedItem)),
+        ]).encoded()
+    }
+
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        guard case .array(let parts) = try CBOR(canonical: bytes), parts.count >= 3, parts[0] == .unsigned(1),
+            case .bytes(let id) = parts[1], let domain = TrustDomainID(id), case .array(let items) = parts[2],
+            items.count <= Limits.registeredHostsMaximum
+        else { throw .unexpected(field: "known hosts") }
+        self.domain = domain
+        for item in items {
+            var host = try KnownHost(item)
+            host.clockAhead = 0
+            hosts[host.name] = host
+        }
+    }
+}
+
+extension KnownHost {
+    var item: CBOR {
+        .array(
+            [
+                .text(name), .bytes(issuerKeyID), .array(endpoints.map { .bytes($0.packed) }), .text(version),
+                .unsigned(UInt64(clamping: firstSeen.milliseconds)),
+                .unsigned(UInt64(clamping: lastSeen.milliseconds)), .bool(isHere), .bool(isOwn),
+                .bytes(keyIDs.flatMap { $0 }),
+            ] + (clockAhead == 0 ? [] : [.unsigned(clockAhead.magnitude), .bool(clockAhead > 0)]))
+    }
+
+    fileprivate var savedItem: CBOR {
+        guard !names.isEmpty, case .array(let parts) = item else { return item }
+        let rights: [CBOR] = [.bool(readsSealedOrders), .array(names.map { .text($0.description) })]
+        return .array(Array(parts.prefix(9)) + [.unsigned(0), .bool(false)] + rights)
+    }
+
+    init(_ item: CBOR) throws(CBORError) {
+        guard case .array(let parts) = item, parts.count >= 8, case .text(let name) = parts[0],
+            WorkloadName.isLabel(name), case .bytes(let keyID) = parts[1], keyID.count == 16,
+            case .text(let version) = parts[3], version.utf8.count <= Limits.versionBytesMaximum,
+            case .unsigned(let first) = parts[4], case .unsigned(let last) = parts[5],
+            max(first, last) <= Limits.wallTimeMaximum, case .bool(let isHere) = parts[6],
+            case .bool(let isOwn) = parts[7]
+        else { throw .unexpected(field: "known host") }
+        self.init(
+            name: name, issuerKeyID: keyID, endpoints: try Endpoint.list(parts[2]), version: version,
+            at: WallTime(milliseconds: Int64(first)))
+        lastSeen = WallTime(milliseconds: Int64(last))
+        (self.isHere, self.isOwn) = (isHere, isOwn)
+        if parts.count > 8, case .bytes(let bytes) = parts[8] { keyIDs = KnownHost.keyIDs(bytes) }
+        if parts.count > 10, case .unsigned(let seconds) = parts[9] {
+            clockAhead = Int64(clamping: seconds) * (parts[10] == .bool(true) ? 1 : -1)
+        }
+        guard parts.count > 12, case .array(let patterns) = parts[12] else { return }
+        readsSealedOrders = parts[11] == .bool(true)
+        for case .text(let text) in patterns {
+            if let pattern = try? IdentityPattern(parsing: text, namespace: "", trustDomain: nil) {
+                names.append(pattern)
+            }
+        }
+    }
+
+    /// As the announcement's extension has them.
+    package static func keyIDs(_ bytes: [UInt8]) -> [[UInt8]] {
+        guard bytes.count % 16 == 0, bytes.count <= 64 else { return [] }
+        return stride(from: 0, to: bytes.count, by: 16).map { Array(bytes[$0..<($0 + 16)]) }
+    }
+}
+
+extension Limits {
+    /// Of the register of hosts, and of the known ones.
+    package static let hostsFileBytesMaximum = 1 << 20
+}
+
+extension Endpoint {
+    /// As announcements have them, and as many at most.
+    static func list(
+        _ item: CBOR, atMost maximum: Int = Limits.announcementEndpointsMaximum
+    ) throws(CBORError) -> [Endpoint] {
+        guard case .array(let items) = item, items.count <= maximum else {
+            throw .unexpected(field: "endpoints")
+        }
+        var endpoints: [Endpoint] = []
+        for item in items {
+            guard case .bytes(let bytes) = item, let endpoint = Endpoint(packed: bytes) else {
+                throw .unexpected(field: "endpoints")
+            }
+            endpoints.append(endpoint)
+        }
+        return endpoints
+    }
+}

@@ -1,0 +1,362 @@
+// What sidecars (and the operator's command) and mesh-node say to each other, over the node's unix socket:
+// canonical CBOR, each message behind a length of 4 bytes, big-endian.
+//
+// A message is an array of its kind and its fields. A reader takes the fields that it knows and leaves
+// those that a later version put behind them; a kind that it doesn't know is `unknown`, to be skipped.
+
+import Identity
+import Overlay
+import Primitives
+import Workloads
+
+/// From a sidecar, or from `mesh`, to the node.
+package enum ClientMessage: Hashable, Sendable {
+    /// The first message of a sidecar.
+    case register(NodeRegistration)
+    /// The same anew, with the next sequence.
+    case renew(NodeRegistration)
+    case subscribe(TopicID)
+    case unsubscribe(TopicID)
+    /// `Certificate.hash` of a leaf.
+    case certificateRequest(hash: [UInt8])
+    /// The instance ends now: publish this tombstone.
+    case withdraw(tombstone: [UInt8])
+    /// `mesh node stop`.
+    case stop
+    case status
+    /// `mesh node reload`: take the config file over. Answered by `status`, or `refused`.
+    case reload
+    /// About the signed policy: its head, a spec for it, a part of it, a beacon.
+    case policy(PolicyMessage)
+    /// `mesh invite`: who knows the secret may ask to join, for a while. Answered by `status`, or `refused`.
+    case invite(InvitationSecret, for: MonotonicTime.Span)
+    /// `mesh hosts`.
+    case hosts
+    /// A callee that can't be connected to is asked to call back.
+    case call(CallRoute)
+    /// The runner's: this host's zone by its labels; nil where they name none.
+    case zone(Zone?)
+    case unknown(kind: UInt64)
+}
+
+/// From the node to a client.
+package enum NodeMessage: Hashable, Sendable {
+    /// The announcement's own bytes; its certificate is asked for by hash. Between nodes also for how long
+    /// others have held it, of which its time to live is the less.
+    case announcement([UInt8], age: MonotonicTime.Span = .seconds(0))
+    /// The chain that was asked for.
+    case certificate(leaf: [UInt8], issuer: [UInt8])
+    case tombstone([UInt8])
+    /// The last message was not accepted; why.
+    case refused(String)
+    case status(NodeStatus)
+    /// The same as a client's.
+    case policy(PolicyMessage)
+    case hosts([KnownHost])
+    /// To sidecars: others reach them through this node, at these addresses, and through these relays; empty: no
+    /// longer. And in which zone they are.
+    case reachable([Endpoint], relays: [Endpoint] = [], zone: Zone? = nil)
+    case reach(ReachMessage)
+    /// Between nodes: "can you connect to this port of mine, at the address that I come from?", and the answer.
+    case probe(port: UInt16)
+    /// It may say where the asking host is seen.
+    case probed(port: UInt16, isReached: Bool, seenAt: Endpoint? = nil)
+    /// Between nodes: a `TrustRequest` of an issuer that the root has signed before, and its next certificate.
+    case renewal(request: [UInt8])
+    case renewed(certificate: [UInt8])
+    /// Between nodes: what is new is named, asked for, and compared.
+    case news(OverlayMessage)
+    /// Between nodes: a `ManagerStatement`.
+    case manager(statement: [UInt8])
+    /// This node's trust bundle has got this number. A sidecar with an older one renews its certificate. A neighbour
+    /// tells again what this node may have refused.
+    case trust(sequence: UInt64)
+    /// Between nodes: the sender's time, so that clocks that differ can be named.
+    case clock(WallTime)
+    case unknown(kind: UInt64)
+}
+
+/// What a sidecar leaves with its node.
+package struct NodeRegistration: Hashable, Sendable {
+    /// Empty for an instance that doesn't serve.
+    package var announcements: [[UInt8]]
+    package var leaf: [UInt8]
+    package var issuer: [UInt8]
+    /// Published when the sidecar's process ends.
+    package var tombstone: [UInt8]
+    package var instanceFolder: String
+    package var launcherProcessID: Int32
+
+    package init(
+        announcements: [[UInt8]], leaf: [UInt8], issuer: [UInt8], tombstone: [UInt8],
+        instanceFolder: String, launcherProcessID: Int32
+    ) {
+        self.announcements = announcements
+        self.leaf = leaf
+        self.issuer = issuer
+        self.tombstone = tombstone
+        self.instanceFolder = instanceFolder
+        self.launcherProcessID = launcherProcessID
+    }
+}
+
+package struct NodeStatus: Hashable, Sendable {
+    package var processID: Int32
+    package var registrations: UInt64
+    package var subscriptions: UInt64
+    package var announcements: UInt64
+    package var tombstones: UInt64
+    package var certificates: UInt64
+    /// Nodes of other hosts that are connected.
+    package var neighbours: UInt64
+    /// Why the node's own config file isn't in force; empty where it is, or where there is none.
+    package var configurationProblem: String
+    /// Whether other hosts could connect to this one, when they tried last; nil before one has.
+    package var isReachable: Bool?
+    /// Through which others reach this host's workloads, where they can't connect to it.
+    package var relays: [Endpoint] = []
+    /// Connections between other hosts that go through this one.
+    package var relayed: UInt64 = 0
+    /// Where others see this host, if not at an address of its own: it is behind a router.
+    package var seenAt: Endpoint?
+    /// Nil where this node doesn't look for others on the internet.
+    package var internet: InternetSearchStatus?
+    /// Hosts that are there, as others say, and that don't reach this one, nor it them.
+    package var unlinked: [String] = []
+
+    package init(
+        processID: Int32, registrations: UInt64, subscriptions: UInt64, announcements: UInt64,
+        tombstones: UInt64, certificates: UInt64, neighbours: UInt64 = 0,
+        configurationProblem: String = "", isReachable: Bool? = nil
+    ) {
+        self.isReachable = isReachable
+        self.processID = processID
+        self.registrations = registrations
+        self.subscriptions = subscriptions
+        self.announcements = announcements
+        self.tombstones = tombstones
+        self.certificates = certificates
+        self.neighbours = neighbours
+        self.configurationProblem = configurationProblem
+    }
+}
+
+extension NodeStatus {
+    /// Nothing where nothing is known.
+    fileprivate var reach: [CBOR] {
+        guard
+            isReachable != nil || !relays.isEmpty || relayed > 0 || seenAt != nil || internet != nil
+                || !unlinked.isEmpty
+        else { return [] }
+        let rest: [CBOR] = unlinked.isEmpty ? [] : [.array(unlinked.map { .text($0) })]
+        return [
+            isReachable.map { .bool($0) } ?? .null, .array(relays.map { .bytes($0.packed) }),
+            .unsigned(relayed), .array(seenAt.map { [.bytes($0.packed)] } ?? []),
+        ] + (internet.map { [$0.item] } ?? (rest.isEmpty ? [] : [.null])) + rest
+    }
+}
+
+// MARK: - From a client
+
+extension ClientMessage {
+    package func encoded() -> [UInt8] {
+        let items: [CBOR] =
+            switch self {
+            case .register(let registration): [.unsigned(1)] + registration.items
+            case .renew(let registration): [.unsigned(2)] + registration.items
+            case .subscribe(let topic): [.unsigned(3), .bytes(topic.bytes)]
+            case .unsubscribe(let topic): [.unsigned(4), .bytes(topic.bytes)]
+            case .certificateRequest(let hash): [.unsigned(5), .bytes(hash)]
+            case .withdraw(let tombstone): [.unsigned(6), .bytes(tombstone)]
+            case .stop: [.unsigned(7)]
+            case .status: [.unsigned(8)]
+            case .reload: [.unsigned(9)]
+            case .policy(let message): [.unsigned(10), message.item]
+            case .invite(let secret, let span):
+                [.unsigned(32), .bytes(secret.bytes), .unsigned(span.milliseconds)]
+            case .hosts: [.unsigned(33)]
+            case .call(let route): [.unsigned(34)] + route.items
+            case .zone(let zone): [.unsigned(35), .text(zone?.name ?? "")]
+            case .unknown(let kind): [.unsigned(kind)]
+            }
+        return CBOR.array(items).encoded()
+    }
+
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        let (kind, fields) = try MessageFields.read(bytes, of: "client's message")
+        switch kind {
+        case 1: self = .register(try NodeRegistration(fields))
+        case 2: self = .renew(try NodeRegistration(fields))
+        case 3: self = .subscribe(try fields.topic(0))
+        case 4: self = .unsubscribe(try fields.topic(0))
+        case 5: self = .certificateRequest(hash: try fields.bytes(0, "certificate hash", count: 32))
+        case 6:
+            self = .withdraw(
+                tombstone: try fields.bytes(0, "tombstone", maximum: Limits.tombstoneBytesMaximum))
+        case 7: self = .stop
+        case 8: self = .status
+        case 9: self = .reload
+        case 10: self = .policy(try PolicyMessage(try fields.item(0, "policy message")))
+        case 32:
+            let secret = try fields.bytes(0, "secret", maximum: InvitationSecret.byteCount)
+            guard let secret = InvitationSecret(secret) else { throw .unexpected(field: "secret") }
+            let life = min(try fields.unsigned(1, "life"), Limits.invitationLife.milliseconds)
+            self = .invite(secret, for: .milliseconds(life))
+        case 33: self = .hosts
+        case 34: self = .call(try CallRoute(fields))
+        case 35: self = .zone(Zone(try fields.text(0, "zone", maximum: Limits.zoneBytesMaximum)))
+        default: self = .unknown(kind: kind)
+        }
+    }
+}
+
+extension NodeRegistration {
+    fileprivate var items: [CBOR] {
+        [
+            .array(announcements.map { .bytes($0) }), .bytes(leaf), .bytes(issuer), .bytes(tombstone),
+            .text(instanceFolder), .unsigned(UInt64(max(launcherProcessID, 0))),
+        ]
+    }
+
+    fileprivate init(_ fields: MessageFields) throws(CBORError) {
+        announcements = try fields.byteStrings(
+            0, "announcements", count: Limits.registrationAnnouncementsMaximum,
+            bytes: Limits.announcementBytesMaximum)
+        leaf = try fields.bytes(1, "leaf", maximum: Limits.certificateBytesMaximum)
+        issuer = try fields.bytes(2, "issuer", maximum: Limits.certificateBytesMaximum)
+        tombstone = try fields.bytes(3, "tombstone", maximum: Limits.tombstoneBytesMaximum)
+        instanceFolder = try fields.text(4, "instance directory", maximum: Limits.pathBytesMaximum)
+        launcherProcessID = try fields.processID(5)
+    }
+}
+
+// MARK: - From the node
+
+extension NodeMessage {
+    package func encoded() -> [UInt8] {
+        let items: [CBOR] =
+            switch self {
+            case .announcement(let bytes, let age):
+                [.unsigned(1), .bytes(bytes)] + (age.milliseconds == 0 ? [] : [.unsigned(age.milliseconds)])
+            case .certificate(let leaf, let issuer): [.unsigned(2), .bytes(leaf), .bytes(issuer)]
+            case .tombstone(let bytes): [.unsigned(3), .bytes(bytes)]
+            case .refused(let reason): [.unsigned(4), .text(reason)]
+            case .status(let status):
+                [.unsigned(5), .unsigned(UInt64(max(status.processID, 0)))]
+                    + [
+                        status.registrations, status.subscriptions, status.announcements,
+                        status.tombstones, status.certificates, status.neighbours,
+                    ].map { .unsigned($0) } + [.text(status.configurationProblem)]
+                    + status.reach
+            case .policy(let message): [.unsigned(6), message.item]
+            case .hosts(let hosts): [.unsigned(32), .array(hosts.map(\.item))]
+            case .reachable(let endpoints, let relays, let zone):
+                [.unsigned(33), .array(endpoints.map { .bytes($0.packed) })]
+                    + (relays.isEmpty && zone == nil ? [] : [.array(relays.map { .bytes($0.packed) })])
+                    + (zone.map { [.text($0.name)] } ?? [])
+            case .reach(let message): message.items
+            case .probe(let port): [.unsigned(34), .unsigned(UInt64(port))]
+            case .probed(let port, let isReached, let seenAt):
+                [.unsigned(35), .unsigned(UInt64(port)), .bool(isReached)]
+                    + (seenAt.map { [.bytes($0.packed)] } ?? [])
+            case .renewal(let request): [.unsigned(36), .bytes(request)]
+            case .renewed(let certificate): [.unsigned(37), .bytes(certificate)]
+            case .news(let message): [.unsigned(48)] + message.items
+            case .manager(let statement): [.unsigned(50), .bytes(statement)]
+            case .trust(let sequence): [.unsigned(51), .unsigned(sequence)]
+            case .clock(let time): [.unsigned(90), .unsigned(UInt64(clamping: time.milliseconds))]
+            case .unknown(let kind): [.unsigned(kind)]
+            }
+        return CBOR.array(items).encoded()
+    }
+
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        let (kind, fields) = try MessageFields.read(bytes, of: "node's message")
+        switch kind {
+        case 1:
+            let age = fields.count > 1 ? try fields.unsigned(1, "announcement's age") : 0
+            // Nothing lives longer, so that the rest says no more.
+            self = .announcement(
+                try fields.bytes(0, "announcement", maximum: Limits.announcementBytesMaximum),
+                age: .milliseconds(min(age, Limits.announcementLifeMaximum.milliseconds)))
+        case 2:
+            self = .certificate(
+                leaf: try fields.bytes(0, "leaf", maximum: Limits.certificateBytesMaximum),
+                issuer: try fields.bytes(1, "issuer", maximum: Limits.certificateBytesMaximum))
+        case 3:
+            self = .tombstone(try fields.bytes(0, "tombstone", maximum: Limits.tombstoneBytesMaximum))
+        case 4: self = .refused(try fields.text(0, "reason", maximum: Limits.nodeFrameBytesMaximum))
+        case 5:
+            var isReachable: Bool?
+            if fields.count > 8, case .bool(let value) = try fields.item(8, "reachability") {
+                isReachable = value
+            }
+            var status = NodeStatus(
+                processID: try fields.processID(0),
+                registrations: try fields.unsigned(1, "registrations"),
+                subscriptions: try fields.unsigned(2, "subscriptions"),
+                announcements: try fields.unsigned(3, "announcements"),
+                tombstones: try fields.unsigned(4, "tombstones"),
+                certificates: try fields.unsigned(5, "certificates"),
+                neighbours: try fields.unsigned(6, "neighbours"),
+                configurationProblem: try fields.text(
+                    7, "configuration problem", maximum: Limits.logLineBytesMaximum),
+                isReachable: isReachable)
+            if fields.count > 11 {
+                status.relays = try Endpoint.list(try fields.item(9, "relays"))
+                status.relayed = try fields.unsigned(10, "relayed connections")
+                status.seenAt = try Endpoint.list(try fields.item(11, "address")).first
+            }
+            if fields.count > 12 { status.internet = InternetSearchStatus(try fields.item(12, "internet")) }
+            if fields.count > 13, case .array(let names) = try fields.item(13, "hosts") {
+                status.unlinked = names.prefix(Limits.hostsAllConnected).compactMap {
+                    if case .text(let name) = $0, WorkloadName.isLabel(name) { name } else { nil }
+                }
+            }
+            self = .status(status)
+        case 6: self = .policy(try PolicyMessage(try fields.item(0, "policy message")))
+        case 32...37: self = try NodeMessage.ofHosts(kind, fields)
+        case ReachMessage.kinds: self = .reach(try ReachMessage(kind, fields))
+        case 48: self = .news(try OverlayMessage(fields.items))
+        case 50:
+            self = .manager(
+                statement: try fields.bytes(0, "statement", maximum: Limits.managerStatementBytesMaximum))
+        case 51: self = .trust(sequence: try fields.unsigned(0, "number of the bundle"))
+        case 90:
+            self = .clock(
+                WallTime(milliseconds: Int64(min(try fields.unsigned(0, "time"), Limits.wallTimeMaximum))))
+        default: self = .unknown(kind: kind)
+        }
+    }
+
+    private static func ofHosts(_ kind: UInt64, _ fields: MessageFields) throws(CBORError) -> NodeMessage {
+        switch kind {
+        case 32:
+            guard case .array(let items) = try fields.item(0, "hosts"),
+                items.count <= Limits.registeredHostsMaximum
+            else { throw .unexpected(field: "hosts") }
+            var hosts: [KnownHost] = []
+            for item in items { hosts.append(try KnownHost(item)) }
+            return .hosts(hosts)
+        case 33:
+            return .reachable(
+                try Endpoint.list(try fields.item(0, "endpoints")),
+                relays: fields.count > 1 ? try Endpoint.list(try fields.item(1, "relays")) : [],
+                zone: fields.count > 2
+                    ? Zone(try fields.text(2, "zone", maximum: Limits.zoneBytesMaximum)) : nil)
+        case 34: return .probe(port: try fields.port(0))
+        case 35:
+            guard case .bool(let isReached) = try fields.item(1, "outcome") else {
+                throw .unexpected(field: "outcome")
+            }
+            let seenAt = fields.count > 2 ? try Endpoint.list(.array([try fields.item(2, "address")])) : []
+            return .probed(port: try fields.port(0), isReached: isReached, seenAt: seenAt.first)
+        case 36:
+            return .renewal(
+                request: try fields.bytes(0, "trust request", maximum: Limits.certificateBytesMaximum))
+        default:
+            return .renewed(
+                certificate: try fields.bytes(0, "certificate", maximum: Limits.certificateBytesMaximum))
+        }
+    }
+}

@@ -1,0 +1,165 @@
+// What nodes and sidecars say to each other so that callees behind routers are reached: requests to call back, and
+// connections that wait at a relay. Kinds from 38 on of the topics' messages; nodes that don't know them pass them over.
+
+import Identity
+import Primitives
+
+package enum ReachMessage: Hashable, Sendable {
+    /// On its way to a callee.
+    case request(CallRoute)
+    /// To the callee: a request, and where the host is whose issuer signed for the caller.
+    case requested(sealed: [UInt8], issuerKeyID: [UInt8], places: [Endpoint])
+    /// Between nodes: "take calls for these, and let me know of each"; in the place of all before, or besides them.
+    case relayMe([RelayedCallee], isAll: Bool)
+    /// And the answer.
+    case relays(Bool)
+    /// Between nodes: a call to this instance waits here.
+    case waits(CallNumber, for: InstanceID)
+    /// To the callee: a call waits for it at a relay.
+    case fetch(CallNumber, at: [Endpoint])
+    /// To a caller: hosts that this one reaches and that pass calls on, in the place of all before; and whether others
+    /// connect to this one, though it may name relays.
+    case detours([Endpoint], isOpen: Bool)
+}
+
+/// A request to call back, as those see it who pass it on.
+package struct CallRoute: Hashable, Sendable {
+    package var number: CallNumber
+    package var callee: InstanceID
+    /// Key id of the caller's issuer: by it the callee's node knows the caller's host.
+    package var issuerKeyID: [UInt8]
+    /// `CallRequest.sealed`.
+    package var sealed: [UInt8]
+    /// How many nodes may still pass it on.
+    package var hops: UInt64
+
+    package init(
+        number: CallNumber, callee: InstanceID, issuerKeyID: [UInt8], sealed: [UInt8],
+        hops: UInt64 = Limits.callHopsMaximum
+    ) {
+        self.number = number
+        self.callee = callee
+        self.issuerKeyID = issuerKeyID
+        self.sealed = sealed
+        self.hops = hops
+    }
+}
+
+/// By what a relay knows first flights to a callee on another host.
+package struct RelayedCallee: Hashable, Sendable {
+    package var topic: TopicID
+    package var tagKey: [UInt8]
+    package var instance: InstanceID
+
+    package init(topic: TopicID, tagKey: [UInt8], instance: InstanceID) {
+        (self.topic, self.tagKey, self.instance) = (topic, tagKey, instance)
+    }
+}
+
+extension CallRoute {
+    var items: [CBOR] {
+        [
+            .bytes(number.bytes), .bytes(callee.bytes), .bytes(issuerKeyID), .bytes(sealed), .unsigned(hops),
+        ]
+    }
+
+    init(_ fields: MessageFields) throws(CBORError) {
+        self.init(
+            number: try fields.callNumber(0), callee: try fields.instance(1),
+            issuerKeyID: try fields.bytes(2, "issuer", count: 16),
+            sealed: try fields.bytes(3, "sealed request", maximum: Limits.callRequestBytesMaximum),
+            hops: min(try fields.unsigned(4, "hops"), Limits.callHopsMaximum))
+    }
+}
+
+extension ReachMessage {
+    static let kinds: ClosedRange<UInt64> = 38...44
+
+    var items: [CBOR] {
+        switch self {
+        case .request(let route): return [.unsigned(38)] + route.items
+        case .requested(let sealed, let issuer, let places):
+            return [.unsigned(39), .bytes(sealed), .bytes(issuer), .array(places.map { .bytes($0.packed) })]
+        case .relayMe(let callees, let isAll):
+            let list = callees.prefix(Limits.relayedCalleesInMessage).map { callee in
+                CBOR.array([
+                    .bytes(callee.topic.bytes), .bytes(callee.tagKey), .bytes(callee.instance.bytes),
+                ])
+            }
+            return [.unsigned(40), .bool(isAll), .array(list)]
+        case .relays(let isWilling): return [.unsigned(41), .bool(isWilling)]
+        case .waits(let number, let callee):
+            return [.unsigned(42), .bytes(number.bytes), .bytes(callee.bytes)]
+        case .fetch(let number, let places):
+            return [.unsigned(43), .bytes(number.bytes), .array(places.map { .bytes($0.packed) })]
+        case .detours(let places, let isOpen):
+            return [.unsigned(44), .array(places.map { .bytes($0.packed) }), .bool(isOpen)]
+        }
+    }
+
+    init(_ kind: UInt64, _ fields: MessageFields) throws(CBORError) {
+        switch kind {
+        case 38: self = .request(try CallRoute(fields))
+        case 39:
+            self = .requested(
+                sealed: try fields.bytes(0, "sealed request", maximum: Limits.callRequestBytesMaximum),
+                issuerKeyID: try fields.bytes(1, "issuer", count: 16),
+                places: try Endpoint.list(try fields.item(2, "places")))
+        case 40:
+            guard case .array(let items) = try fields.item(1, "callees"),
+                items.count <= Limits.relayedCalleesInMessage
+            else { throw .unexpected(field: "callees") }
+            var callees: [RelayedCallee] = []
+            for item in items { callees.append(try RelayedCallee(item)) }
+            self = .relayMe(callees, isAll: try fields.truth(0, "completeness"))
+        case 41: self = .relays(try fields.truth(0, "willingness"))
+        case 42: self = .waits(try fields.callNumber(0), for: try fields.instance(1))
+        case 43:
+            self = .fetch(try fields.callNumber(0), at: try Endpoint.list(try fields.item(1, "places")))
+        default:
+            self = .detours(
+                try Endpoint.list(try fields.item(0, "places"), atMost: Limits.detoursMaximum),
+                isOpen: try fields.truth(1, "openness"))
+        }
+    }
+}
+
+extension RelayedCallee {
+    fileprivate init(_ item: CBOR) throws(CBORError) {
+        guard case .array(let parts) = item, parts.count >= 3, case .bytes(let topic) = parts[0],
+            let topic = TopicID(topic), case .bytes(let tagKey) = parts[1], tagKey.count == 32,
+            case .bytes(let id) = parts[2], let instance = InstanceID(id)
+        else { throw .unexpected(field: "callee") }
+        self.init(topic: topic, tagKey: tagKey, instance: instance)
+    }
+}
+
+extension MessageFields {
+    fileprivate func callNumber(_ index: Int) throws(CBORError) -> CallNumber {
+        guard let number = CallNumber(try bytes(index, "number", maximum: 16)) else {
+            throw .unexpected(field: "number")
+        }
+        return number
+    }
+
+    fileprivate func instance(_ index: Int) throws(CBORError) -> InstanceID {
+        guard let instance = InstanceID(try bytes(index, "instance", maximum: 16)) else {
+            throw .unexpected(field: "instance")
+        }
+        return instance
+    }
+
+    fileprivate func truth(_ index: Int, _ name: String) throws(CBORError) -> Bool {
+        guard case .bool(let value) = try item(index, name) else { throw .unexpected(field: name) }
+        return value
+    }
+}
+
+extension Limits {
+    /// Hosts through which a sidecar may call those that its own host doesn't reach.
+    package static let detoursMaximum = 20
+    /// Nodes that pass a request to call back on.
+    package static let callHopsMaximum: UInt64 = 4
+    /// Each has 70 bytes, and a record between nodes 4,096.
+    package static let relayedCalleesInMessage = 48
+}

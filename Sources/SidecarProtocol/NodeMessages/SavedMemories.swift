@@ -1,0 +1,84 @@
+// What a node leaves on the disk: the ends of instances that were announced, for as long as somebody may still
+// believe that they live.
+//
+//   A record is an array behind its length of 4 bytes, big-endian, and is added when an instance ends. Version
+//   0.1.0 wrote one array of all, with its version before them; it is still read. The first byte tells them
+//   apart: an array's is at least 0x80, and no record is so long.
+
+import Identity
+import Primitives
+
+package struct SavedMemory: Hashable, Sendable {
+    package struct Left: Hashable, Sendable {
+        package var bytes: [UInt8]
+        package var leaf: [UInt8]
+        package var issuer: [UInt8]
+    }
+
+    package var instance: InstanceID
+    package var incarnation: UInt64
+    package var until: WallTime
+    package var tombstone: Left?
+
+    package init(_ instance: InstanceID, _ memory: AnnouncementStore.Memory, at now: Now) {
+        self.instance = instance
+        incarnation = memory.incarnation
+        until = now.wall + (memory.until > now.monotonic ? memory.until - now.monotonic : .seconds(0))
+        tombstone = memory.tombstone.map { Left(bytes: $0.bytes, leaf: $0.leaf, issuer: $0.issuer) }
+    }
+}
+
+extension SavedMemory {
+    package func encoded() -> [UInt8] {
+        let left = tombstone.map { [$0.bytes, $0.leaf, $0.issuer] } ?? []
+        let body = CBOR.array(
+            [
+                .bytes(instance.bytes), .unsigned(incarnation),
+                .unsigned(UInt64(clamping: until.milliseconds)),
+            ] + left.map { .bytes($0) }
+        ).encoded()
+        return (0..<4).map { UInt8(truncatingIfNeeded: body.count >> (24 - 8 * $0)) } + body
+    }
+
+    /// - Returns: what can be read, and whether that is all: a crash may cut the last record off.
+    package static func list(_ bytes: [UInt8]) throws(CBORError) -> (memories: [SavedMemory], isWhole: Bool) {
+        guard (bytes.first ?? 0) < 0x80 else { return (try former(bytes), true) }
+        var memories: [SavedMemory] = []
+        var start = 0
+        while start + 4 <= bytes.count {
+            let count = bytes[start..<start + 4].reduce(0) { $0 << 8 | Int($1) }
+            let end = start + 4 + count
+            guard end <= bytes.count, let item = try? CBOR(canonical: Array(bytes[(start + 4)..<end])),
+                let memory = try? SavedMemory(item)
+            else { break }
+            memories.append(memory)
+            start = end
+        }
+        return (memories, start == bytes.count)
+    }
+
+    private static func former(_ bytes: [UInt8]) throws(CBORError) -> [SavedMemory] {
+        guard case .array(let items) = try CBOR(canonical: bytes), items.first == .unsigned(1) else {
+            throw .unexpected(field: "version")
+        }
+        var memories: [SavedMemory] = []
+        for item in items.dropFirst() { memories.append(try SavedMemory(item)) }
+        return memories
+    }
+
+    private init(_ item: CBOR) throws(CBORError) {
+        guard case .array(let parts) = item, parts.count == 3 || parts.count == 6,
+            case .bytes(let id) = parts[0], let instance = InstanceID(id),
+            case .unsigned(let incarnation) = parts[1], case .unsigned(let end) = parts[2],
+            end <= Limits.wallTimeMaximum
+        else { throw .unexpected(field: "instance") }
+        self.instance = instance
+        self.incarnation = incarnation
+        until = WallTime(milliseconds: Int64(end))
+        guard parts.count == 6 else { return }
+        guard case .bytes(let bytes) = parts[3], case .bytes(let leaf) = parts[4],
+            case .bytes(let issuer) = parts[5]
+        else { throw .unexpected(field: "tombstone") }
+        tombstone = Left(bytes: bytes, leaf: leaf, issuer: issuer)
+    }
+}

@@ -1,0 +1,163 @@
+// One run of lego, which obtains the certificate of one name from an ACME authority (RFC 8555).
+//
+// The answer to an HTTP challenge is `TOKEN.THUMBPRINT`, and the thumbprint belongs to the domain's account. So every host's
+// Caddy answers every challenge by one fixed rule, and it doesn't matter which host the authority reaches.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+package struct CertificateOrder {
+    let name: String
+    let site: Site
+    let directory: String
+
+    /// After each failure in a row, in seconds. Let's Encrypt permits five failures of a name in an hour.
+    private static let pauses = [10, 60, 300, 1_200, 3_600]
+    private static let patienceMilliseconds = 900_000
+
+    package init?(_ name: String, in plan: SitePlan) {
+        guard let site = plan.byName[name]?.first?.site, case .acme(let directory) = site.issuer(of: name)
+        else { return nil }
+        (self.name, self.site, self.directory) = (name, site, directory)
+    }
+
+    /// A hash of all that the outcome depends on. Failures with other settings don't count.
+    var settings: String {
+        let texts =
+            [
+                directory, site.dns, site.resolver, site.email, site.contents["trust"] ?? "",
+                "\(site.httpPort)",
+            ]
+            + site.variables.map { "\($0)=\($1)" }.sorted()
+        return String(CBOR.array(texts.map { .text($0) }).shortHash, radix: 16)
+    }
+
+    func failure(in store: SiteStore) -> SiteRecord? {
+        store.attempt(for: name).flatMap { $0.failures > 0 && $0.source == settings ? $0 : nil }
+    }
+
+    /// Whether it lacks a certificate of its authority, or a new one is due.
+    func isNeeded(in store: SiteStore, at now: Int) -> Bool {
+        guard let held = store[.certificate, name], held.source == directory else { return true }
+        return now >= held.renewsAt || store.attempt(for: name)?.isForced == true
+    }
+
+    func isDue(in store: SiteStore, at now: Int) -> Bool {
+        guard isNeeded(in: store, at: now) else { return false }
+        guard let failure = failure(in: store) else { return true }
+        // Also where that host's clock is ahead.
+        return abs(now - failure.time)
+            >= CertificateOrder.pauses[min(failure.failures, CertificateOrder.pauses.count) - 1]
+    }
+
+    /// Puts the certificate into the store, or else the failure.
+    func carryOut(_ store: SiteStore) throws {
+        do { try store.add([try obtain(account: store[.account]?.key ?? "", store.paths)]) } catch {
+            var attempt = SiteRecord(.attempt, name)
+            (attempt.what, attempt.fix) = (Complaint(error).what, Complaint(error).fix)
+            (attempt.source, attempt.failures) = (settings, (failure(in: store)?.failures ?? 0) + 1)
+            attempt.isForced = store.attempt(for: name)?.isForced == true
+            try store.add([attempt])
+        }
+    }
+
+    private func obtain(account: String, _ paths: MeshPaths) throws -> SiteRecord {
+        guard let lego = SiteTool.lego.path else { throw SiteTool.lego.missing }
+        let scratch = try ScratchFolder(paths)
+        // lego insists on an address; this one is every domain's by RFC 2142.
+        let email = site.email.isEmpty ? "hostmaster@" + name.drop { "*.".contains($0) } : site.email
+        let server = String(
+            directory.dropFirst("https://".count).prefix { $0 != "/" }.map { $0 == ":" ? "_" : $0 })
+        try scratch.write(account, to: "accounts/\(server)/\(email)/keys/\(email).key")
+        var words = [
+            lego, "--accept-tos", "--path=\(scratch.path)", "--server=\(directory)", "--email=\(email)",
+            "--domains=\(name)",
+        ]
+        words += site.dns.isEmpty ? ["--http", "--http.webroot=\(scratch.path)"] : ["--dns=\(site.dns)"]
+        if !site.resolver.isEmpty { words += ["--dns.resolvers=\(site.resolver)", "--dns.disable-cp"] }
+        // This process is the order's alone, and others can't read its variables as they can read arguments.
+        for (key, value) in site.variables { setenv(key, value, 1) }
+        setenv("HOME", scratch.path, 1)
+        if let roots = site.contents["trust"] {
+            setenv("LEGO_CA_CERTIFICATES", try scratch.write(roots, to: "trust"), 1)
+        }
+        let deadline = monotonicMilliseconds() + CertificateOrder.patienceMilliseconds
+        let run = try ToolRun.run(words + ["run"], hasStalled: { monotonicMilliseconds() > deadline })
+        guard run.hasSucceeded else {
+            throw complaint(String(decoding: run.output, as: UTF8.self) + run.complaints)
+        }
+        var record = SiteRecord(.certificate, name)
+        let files = entries(of: scratch.path + "/certificates")
+        let stem = "certificates/" + (files.first { $0.hasSuffix(".key") }?.dropLast(4) ?? "")
+        (record.certificate, record.key) = (try scratch.read(stem + ".crt"), try scratch.read(stem + ".key"))
+        record.source = directory
+        try record.readValidity()
+        return record
+    }
+
+    /// By the problem type that the authority has sent (RFC 8555, 6.7).
+    func complaint(_ said: String) -> Complaint {
+        var line = String(said.split(separator: "\n").last ?? "lego ended without a message")
+        // Its time.
+        line = String(line.drop { $0.isNumber || "/: ".contains($0) })
+        for secret in site.variables.values where secret.count >= 8 { line.replace(secret, with: "…") }
+        let behind = line.firstRange(of: "urn:ietf:params:acme:error:").map { line[$0.upperBound...] } ?? ""
+        let detail =
+            " (\((behind.isEmpty ? line[...] : behind.drop { $0.isLetter }.drop { " :".contains($0) }).prefix(300)))"
+        switch (behind.prefix { $0.isLetter }, site.dns.isEmpty) {
+        case ("rateLimited", _):
+            return Complaint(
+                "the authority's limit is reached" + detail, fix: "wait: mesh tries again by itself")
+        case ("dns", true):
+            return Complaint("the name has no address in the DNS" + detail, fix: "point it at these hosts")
+        case ("connection", true):
+            return Complaint(
+                "port 80 is closed from outside, or the name leads to no host" + detail,
+                fix:
+                    "open port 80\(site.httpPort == 80 ? "" : " and lead it to \(site.httpPort)"), or use dns:"
+            )
+        case ("unauthorized", true), ("incorrectResponse", true), ("tls", true):
+            return Complaint(
+                "the name leads to another server" + detail, fix: "point all its addresses at these hosts")
+        case ("caa", _):
+            return Complaint("a CAA record forbids this authority" + detail, fix: "permit it there")
+        case ("rejectedIdentifier", _):
+            return Complaint("the authority doesn't certify this name" + detail, fix: "write authority: own")
+        case ("", _):
+            return Complaint(
+                "lego failed" + detail,
+                fix:
+                    "check \(site.dns.isEmpty ? "" : "the variables of \(site.dns), and ")that \(directory) is reached and trusted"
+            )
+        default: return Complaint("the authority refuses" + detail, fix: "correct that, then mesh site renew")
+        }
+    }
+
+    /// A new key for the domain's account, with its thumbprint (RFC 7638).
+    static func account() throws -> SiteRecord {
+        var record = SiteRecord(.account)
+        record.key = try SiteTool.newKey()
+        // SEC 1 ends with the two coordinates of the public key.
+        guard let point = CertificateFacts.block("EC PRIVATE KEY", in: record.key)?.suffix(64),
+            point.count == 64
+        else {
+            throw Complaint("openssl's key can't be read", fix: "OpenSSL 3 is needed")
+        }
+        func text(_ bytes: some Sequence<UInt8>) -> String {
+            String(
+                Base64.encode(Array(bytes)).filter { $0 != "=" }.map {
+                    $0 == "+" ? "-" : $0 == "/" ? "_" : $0
+                })
+        }
+        let key = JSON.object([
+            "crv": .text("P-256"), "kty": .text("EC"), "x": .text(text(point.prefix(32))),
+            "y": .text(text(point.suffix(32))),
+        ])
+        record.source = text(SHA256.hash(Array(key.description.utf8)))
+        return record
+    }
+}

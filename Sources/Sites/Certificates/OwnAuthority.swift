@@ -1,0 +1,91 @@
+// The domain's own authority, for names that no public one certifies. Hosts share its root, and each signs its own certificates.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+package enum OwnAuthority {
+    /// One certificate has so many names, since each takes a run of openssl.
+    private static let namesMaximum = 100
+    private static let request = ["req", "-x509", "-new", "-config", "/dev/null"]
+    private static let generationShift: UInt64 = 52
+
+    /// A new root. Of two in one generation the older holds, since people may trust it already.
+    ///
+    /// - Parameter former: the root that this one replaces.
+    package static func root(replacing former: SiteRecord? = nil, _ paths: MeshPaths) throws -> SiteRecord {
+        let scratch = try ScratchFolder(paths)
+        var record = SiteRecord(.authority)
+        let age =
+            1 << generationShift - UInt64(clamping: WallTime.current().milliseconds) * 1_000
+            - .random(in: 1..<1_000)
+        record.rank = (former.map { $0.rank >> generationShift + 1 } ?? 0) << generationShift + age
+        record.key = try SiteTool.newKey()
+        record.certificate = try SiteTool.openSSL(
+            request + [
+                "-key", try scratch.write(record.key, to: "key"), "-days", "7300",
+                "-subj", "/O=mesh/CN=mesh sites \(String(record.rank, radix: 16))",
+                "-addext", "basicConstraints=critical,CA:TRUE,pathlen:0", "-addext",
+                "keyUsage=critical,keyCertSign",
+                "-addext", "subjectKeyIdentifier=hash",
+            ])
+        try record.readValidity()
+        return record
+    }
+
+    /// Certificates for all these names. They are kept on this host until they are due, or their names change.
+    static func certificates(for names: [String], by root: SiteRecord, _ paths: MeshPaths) throws
+        -> [SiteRecord]
+    {
+        let folder = paths.sitesFolder + "/own"
+        try PrivateFolder.make(folder, in: paths)
+        var (found, files) = ([SiteRecord](), Set<String>())
+        for start in stride(from: 0, to: names.count, by: namesMaximum) {
+            let part = Array(names[start...].prefix(namesMaximum))
+            let file = SHA256.hash(Array("\(root.rank) \(part)".utf8)).prefix(12).hex
+            files.insert(file)
+            let kept = (try? CBOR(canonical: try FileContent.read("\(folder)/\(file)", atMost: 1 << 20)))
+                .flatMap { SiteRecord($0) }
+            if let kept, (kept.begin..<max(kept.begin, kept.renewsAt)).contains(WallClock.now()) {
+                found.append(kept)
+                continue
+            }
+            found.append(try certificate(for: part, by: root, paths))
+            try KeyFiles.replace("\(folder)/\(file)", found[found.count - 1].item.encoded())
+        }
+        for file in entries(of: folder) where !files.contains(file) { unlink("\(folder)/\(file)") }
+        return found
+    }
+
+    private static func certificate(for names: [String], by root: SiteRecord, _ paths: MeshPaths) throws
+        -> SiteRecord
+    {
+        let scratch = try ScratchFolder(paths)
+        var record = SiteRecord(.certificate)
+        record.key = try SiteTool.newKey()
+        record.certificate = try SiteTool.openSSL(
+            request + [
+                "-key", try scratch.write(record.key, to: "key"), "-days", "90", "-subj", "/O=mesh",
+                "-CA", try scratch.write(root.certificate, to: "root"), "-CAkey",
+                try scratch.write(root.key, to: "root.key"),
+                "-addext", "subjectAltName=" + names.map { "DNS:" + $0 }.joined(separator: ","),
+                "-addext", "extendedKeyUsage=serverAuth", "-addext", "keyUsage=critical,digitalSignature",
+                "-addext", "authorityKeyIdentifier=keyid",
+            ])
+        try record.readValidity()
+        return record
+    }
+}
+
+extension SiteRecord {
+    mutating func readValidity() throws {
+        guard let facts = CertificateFacts(pem: certificate), facts.begin < facts.end else {
+            throw Complaint("the new certificate can't be read", fix: "try again")
+        }
+        (begin, end) = (facts.begin, facts.end)
+    }
+}

@@ -1,0 +1,134 @@
+// Two hosts give each other the `SiteRecord`s that the other one lacks, over a `HostLink`.
+//
+// A host gets the keys of the names whose workloads it may run. Only a host that may run everything gets the keys of the
+// account and of the authority, and only such a host is believed.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+package struct SiteExchange {
+    /// Requests and answers have one form.
+    struct Message {
+        /// The rank of each record that the sender has.
+        var ranks: [String: UInt64] = [:]
+        var records: [SiteRecord] = []
+        /// In a request: the answer waits until Caddy serves the domain's sites of this digest, and all records.
+        var awaited = ""
+        /// In an answer: whether the sender can order certificates, and why it doesn't serve.
+        var hasLego = false
+        var problem = ""
+    }
+
+    private static let patienceMilliseconds = 8_000
+
+    private let store: SiteStore
+    private let plan: SitePlan
+    private let peer: HostPeer
+    /// Of the sites that both hosts may serve. Either may be unable to read the others.
+    private let commonDigest: String
+
+    private init(with peer: HostPeer, _ paths: MeshPaths) throws {
+        guard let runner = try RunnerClient(paths) else {
+            throw Complaint("no runner runs", fix: "try again")
+        }
+        let (routes, both) = (try SitePlan.standing(runner).routes, [peer, HostPeer.own(paths) ?? peer])
+        (store, plan, self.peer) = (try SiteStore(paths), SitePlan(routes), peer)
+        commonDigest = SitePlan(
+            routes.filter { route in both.allSatisfy { $0.mayRun(["\(route.workload)"]) } }
+        ).digest(.domain)
+    }
+
+    static func call(_ host: String, _ paths: MeshPaths) throws -> SiteStatus.Peer {
+        let link = try HostLink(to: host, paths)
+        let exchange = try SiteExchange(with: link.peer, paths)
+        func ask(_ request: Message) throws -> Message {
+            try link.send(.sites(request.encoded()))
+            return try exchange.take(try link.answerBytes(within: 60))
+        }
+        var second = exchange.message(after: try ask(exchange.message(after: nil)))
+        second.awaited = exchange.commonDigest
+        let answer = try ask(second)
+        return SiteStatus.Peer(
+            hasKeys: link.peer.mayRunEverything, hasLego: answer.hasLego, problem: answer.problem)
+    }
+
+    package static func answer(_ bytes: [UInt8], from peer: HostPeer, _ paths: MeshPaths) throws
+        -> HostMessage
+    {
+        let exchange = try SiteExchange(with: peer, paths)
+        let request = try exchange.take(bytes)
+        let deadline = monotonicMilliseconds() + patienceMilliseconds
+        while !request.awaited.isEmpty, monotonicMilliseconds() < deadline {
+            let latest = try SiteExchange(with: peer, paths)
+            if let status = SiteStatus(paths), latest.commonDigest == request.awaited,
+                status.domainPlan == latest.plan.digest(.domain), status.store == latest.store.digest
+            {
+                break
+            }
+            usleep(100_000)
+        }
+        exchange.store.reload()
+        var answer = exchange.message(after: request)
+        answer.hasLego = SiteTool.lego.path != nil
+        answer.problem = SiteStatus(paths)?.summary ?? ""
+        return .bytes(answer.encoded())
+    }
+
+    private func take(_ bytes: [UInt8]) throws -> Message {
+        guard let message = Message(bytes) else { throw HostMessage.unexpected }
+        if peer.mayRunEverything { try store.merge(message.records) }
+        return message
+    }
+
+    private func message(after other: Message?) -> Message {
+        var message = Message(ranks: store.records.mapValues(\.rank))
+        guard let other else { return message }
+        message.records = store.records.values.compactMap { SiteExchange.share(of: $0, for: peer, in: plan) }
+            .filter {
+                $0.rank > other.ranks[$0.id] ?? 0
+            }
+        return message
+    }
+
+    /// The part of a record that a host may have.
+    static func share(of record: SiteRecord, for peer: HostPeer, in plan: SitePlan) -> SiteRecord? {
+        guard !peer.mayRunEverything else { return record }
+        switch record.kind {
+        case .account, .authority:
+            var open = record
+            // The whole record replaces it, should that host get more rights.
+            (open.key, open.rank) = ("", record.key.isEmpty ? record.rank : record.rank - 1)
+            return open
+        case .certificate, .attempt:
+            return peer.mayRun((plan.byName[record.name] ?? []).map(\.workload.description)) ? record : nil
+        }
+    }
+}
+
+extension SiteExchange.Message {
+    func encoded() -> [UInt8] {
+        CBOR.array([
+            .map(ranks.map { CBOR.Pair(.text($0.key), .unsigned($0.value)) }), .array(records.map(\.item)),
+            .text(awaited),
+            .bool(hasLego), .text(problem),
+        ]).encoded()
+    }
+
+    init?(_ bytes: [UInt8]) {
+        guard case .array(let parts)? = try? CBOR(canonical: bytes), parts.count >= 5,
+            case .map(let pairs) = parts[0],
+            case .array(let items) = parts[1], case .text(let awaited) = parts[2],
+            case .text(let problem) = parts[4]
+        else { return nil }
+        self.init(
+            records: items.compactMap { SiteRecord($0) }, awaited: awaited, hasLego: parts[3] == .bool(true),
+            problem: problem)
+        for pair in pairs {
+            if case .text(let id) = pair.key, case .unsigned(let rank) = pair.value { ranks[id] = rank }
+        }
+    }
+}

@@ -1,0 +1,145 @@
+// When a `SiteAgent` exchanges records with which other host: once that has come up, after each change that was made here,
+// before an order, and each hour.
+
+import CLinuxShims
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Workloads
+
+/// A part of the agent's work, in a process of its own, so that a slow host or authority holds up nothing else.
+final class SiteJob {
+    /// By `monotonicMilliseconds`.
+    let begin = monotonicMilliseconds()
+    private var process: pid_t
+    private var pipe: [Int32] = [-1, -1]
+
+    /// - Parameter body: returns a few bytes for the agent.
+    init(_ body: () throws -> String) {
+        process = mesh_pipe(&pipe) == 0 ? mesh_fork() : -1
+        guard process == 0 else {
+            close(pipe[1])
+            return
+        }
+        mesh_set_parent_death_signal(SIGKILL)
+        let result = Result { try body() }.mapError { Complaint($0) }
+        switch result {
+        case .success(let text): _ = writeAll(pipe[1], Array("+\(text)".utf8.prefix(2_000)))
+        case .failure(let error):
+            _ = writeAll(pipe[1], Array("-\(error.what)\n\(error.fix)".utf8.prefix(2_000)))
+        }
+        _exit(0)
+    }
+
+    deinit { close(pipe[0]) }
+
+    /// Nil while it runs.
+    func result() -> Result<String, Complaint>? {
+        if process > 0, waitpid(process, nil, WNOHANG) == 0 { return nil }
+        process = -1
+        var buffer = [UInt8](repeating: 0, count: 2_000)
+        let count = max(0, read(pipe[0], &buffer, buffer.count))
+        let text = String(decoding: buffer[..<count].dropFirst(), as: UTF8.self)
+        if buffer[0] == UInt8(ascii: "+") { return .success(text) }
+        let lines = text.split(separator: "\n").map(String.init)
+        return .failure(
+            Complaint(lines.first ?? "a process has ended early", fix: lines.last ?? "see mesh check"))
+    }
+}
+
+struct SitePeers {
+    private struct Peer {
+        /// Tells one run of that host's runner from the next; nil while it is lost.
+        var begun: UInt64?
+        var job: SiteJob?
+        /// When the last exchange that succeeded began; nil before the first.
+        var exchangedAt: Int?
+        var failures = 0
+        var retriesAt = 0
+        var status = SiteStatus.Peer()
+    }
+
+    private static let callsMaximum = 4
+    /// A host that takes longer isn't waited for.
+    private static let patienceMilliseconds = 12_000
+
+    private var peers: [String: Peer] = [:]
+    /// Every host is due for an exchange that begins at this time or later.
+    private var dueSince = 0
+
+    var isBusy: Bool { peers.values.contains { $0.job != nil } }
+
+    /// The living hosts that have answered.
+    var answers: [String: SiteStatus.Peer] {
+        peers.filter { $1.begun != nil && $1.failures == 0 && $1.exchangedAt != nil }.mapValues(\.status)
+    }
+
+    var problems: [String: Complaint] {
+        peers.filter { $1.begun != nil && !$1.status.problem.isEmpty }.mapValues {
+            Complaint(refusal: $0.status.problem)
+        }
+    }
+
+    /// Whether all hosts have exchanged since then, but for those that fail or are too slow.
+    func haveExchanged(since time: Int? = nil, at now: Int) -> Bool {
+        peers.values.allSatisfy { peer in
+            peer.begun == nil || peer.failures > 0 || peer.exchangedAt.map { $0 >= time ?? dueSince } == true
+                || peer.job.map { now - $0.begin > SitePeers.patienceMilliseconds } == true
+        }
+    }
+
+    mutating func exchangeAnew(at now: Int) { dueSince = now }
+
+    /// - Parameter living: the other hosts.
+    mutating func follow(_ living: [HostStatus]) {
+        for host in Set(peers.keys).union(living.map(\.host)) {
+            let begun = living.first { $0.host == host }?.begun
+            if peers[host]?.begun != begun { peers[host] = Peer(begun: begun, job: peers[host]?.job) }
+        }
+    }
+
+    /// - Returns: whether an exchange has ended.
+    mutating func reap(at now: Int) -> Bool {
+        var hasEnded = false
+        for (host, var peer) in peers {
+            guard let job = peer.job, let result = job.result() else { continue }
+            (peer.job, hasEnded) = (nil, true)
+            switch result {
+            case .success(let text):
+                (peer.exchangedAt, peer.failures) = (job.begin, 0)
+                peer.status = SiteStatus.Peer(
+                    hasKeys: text.hasPrefix("1"), hasLego: text.dropFirst().hasPrefix("1"),
+                    problem: String(text.dropFirst(2)))
+            case .failure(let error):
+                peer.failures += 1
+                peer.retriesAt = now + 1_000 << min(peer.failures, 8)
+                if peer.failures > 1 {
+                    peer.status.problem =
+                        "it takes no certificates: \(error.what); see mesh check there, and its version"
+                }
+            }
+            peers[host] = peer
+        }
+        return hasEnded
+    }
+
+    mutating func call(_ paths: MeshPaths, at now: Int) {
+        for (host, peer) in peers where peer.begun != nil && peer.job == nil && now >= peer.retriesAt {
+            // A problem is looked at more often, so that it isn't reported long after it was mended.
+            let span = peer.status.problem.isEmpty ? 3_600_000 : 60_000
+            let running = peers.values.count {
+                $0.job.map { now - $0.begin < SitePeers.patienceMilliseconds } == true
+            }
+            guard peer.exchangedAt.map({ $0 < dueSince || now - $0 > span }) ?? true,
+                running < SitePeers.callsMaximum
+            else {
+                continue
+            }
+            peers[host]?.job = SiteJob {
+                let status = try SiteExchange.call(host, paths)
+                return (status.hasKeys ? "1" : "0") + (status.hasLego ? "1" : "0") + status.problem
+            }
+        }
+    }
+}

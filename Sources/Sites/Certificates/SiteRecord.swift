@@ -1,0 +1,72 @@
+// One thing that the hosts of a domain share about their sites. Of two records with one id, the higher rank holds.
+
+import Primitives
+
+package struct SiteRecord: Equatable {
+    package enum Kind: String {
+        /// The key of the ACME account.
+        case account
+        /// The root of the domain's own authority.
+        case authority
+        case certificate
+        /// The last failure to obtain a certificate, or a person's request for a new one.
+        case attempt
+    }
+
+    let kind: Kind
+    /// Of a site; empty for the account and the authority.
+    let name: String
+    var rank: UInt64 = 0
+    /// The host that made it, and when, in seconds since 1970.
+    var host = ""
+    var time = 0
+    /// As PEM.
+    package var key = ""
+    package var certificate = ""
+    /// The account's thumbprint, a certificate's ACME directory, or the hash of the settings that an attempt used.
+    var source = ""
+    /// The certificate's validity.
+    var begin = 0
+    var end = 0
+    /// The failures in a row, and the last one.
+    var failures = 0
+    var what = ""
+    var fix = ""
+    /// Whether a person wants a new certificate, though the present one is good.
+    var isForced = false
+
+    init(_ kind: Kind, _ name: String = "") { (self.kind, self.name) = (kind, name) }
+
+    var id: String { SiteRecord.id(kind, name) }
+
+    static func id(_ kind: Kind, _ name: String = "") -> String { "\(kind.rawValue) \(name)" }
+
+    /// A third of its lifetime before its end: 30 days for Let's Encrypt's 90.
+    var renewsAt: Int { max(end - (end - begin) / 3, min(time, end) + (end - begin) / 10) }
+
+    var item: CBOR {
+        let texts = [kind.rawValue, name, host, key, certificate, source, what, fix]
+        let numbers = [rank] + [time, begin, end, failures, isForced ? 1 : 0].map { UInt64(clamping: $0) }
+        return .array([.array(texts.map { .text($0) }), .array(numbers.map { .unsigned($0) })])
+    }
+
+    /// Later versions may add to both lists.
+    init?(_ item: CBOR) {
+        guard case .array(let parts) = item, parts.count >= 2, case .array(let first) = parts[0],
+            case .array(let second) = parts[1]
+        else { return nil }
+        let texts: [String] = first.compactMap { if case .text(let text) = $0 { text } else { nil } }
+        let numbers: [UInt64] = second.compactMap {
+            if case .unsigned(let number) = $0 { number } else { nil }
+        }
+        guard texts.count >= 8, numbers.count >= 6, let kind = Kind(rawValue: texts[0]), numbers[0] < 1 << 62,
+            numbers[1...5].allSatisfy({ $0 < 1 << 40 })
+        else { return nil }
+        self.init(kind, texts[1])
+        (host, key, certificate, source, what, fix) = (
+            texts[2], texts[3], texts[4], texts[5], texts[6], texts[7]
+        )
+        (rank, time, begin, end) = (numbers[0], Int(numbers[1]), Int(numbers[2]), Int(numbers[3]))
+        (failures, isForced) = (Int(numbers[4]), numbers[5] == 1)
+    }
+}

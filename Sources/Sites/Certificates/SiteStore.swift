@@ -1,0 +1,104 @@
+// This host's copy of the domain's `SiteRecord`s, a file each. Several processes read and write it.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+package final class SiteStore {
+    let paths: MeshPaths
+    /// It bears the domain's id, so that a host that joins another domain brings no keys along.
+    let folder: String
+    private(set) var records: [String: SiteRecord] = [:]
+    private var files: [String: (stamp: [Int], record: SiteRecord?)] = [:]
+
+    package init(_ paths: MeshPaths) throws {
+        self.paths = paths
+        folder = try SiteStore.folder(paths)
+        reload()
+    }
+
+    static func folder(_ paths: MeshPaths) throws -> String {
+        paths.sitesFolder + "/keys-" + (try TrustFiles(paths)?.bundle.id.bytes.prefix(8).hex ?? "none")
+    }
+
+    /// Changes with each write or rename; empty where the path is missing.
+    static func stamp(_ path: String) -> [Int] {
+        var status = stat()
+        guard stat(path, &status) == 0 else { return [] }
+        return [
+            Int(truncatingIfNeeded: status.st_ino), status.st_mtim.tv_sec, status.st_mtim.tv_nsec,
+            status.st_size,
+        ]
+    }
+
+    package subscript(kind: SiteRecord.Kind, name: String = "") -> SiteRecord? {
+        records[SiteRecord.id(kind, name)]
+    }
+
+    /// The last attempt for a name, unless a certificate has come since.
+    func attempt(for name: String) -> SiteRecord? {
+        self[.attempt, name].flatMap { $0.rank > self[.certificate, name]?.rank ?? 0 ? $0 : nil }
+    }
+
+    /// Changes with each record that Caddy's config depends on.
+    var digest: String {
+        String(records.values.reduce(UInt64(0)) { $1.kind == .attempt ? $0 : $0 &+ $1.rank }, radix: 16)
+    }
+
+    /// Changes whenever this host has made a record, which the others have yet to get.
+    var ownChange: [Int] { SiteStore.stamp(folder + "/changed") }
+
+    func reload() {
+        let known = files
+        files = [:]
+        for name in entries(of: folder) where name.hasSuffix(".record") {
+            let stamp = SiteStore.stamp("\(folder)/\(name)")
+            files[name] = known[name].flatMap { $0.stamp == stamp ? $0 : nil } ?? (stamp, read(name))
+        }
+        records = Dictionary(files.values.compactMap(\.record).map { ($0.id, $0) }) {
+            $0.rank > $1.rank ? $0 : $1
+        }
+    }
+
+    private func read(_ file: String) -> SiteRecord? {
+        (try? CBOR(canonical: try FileContent.read("\(folder)/\(file)", atMost: 1 << 20))).flatMap {
+            SiteRecord($0)
+        }
+    }
+
+    /// Keeps those that outrank this host's.
+    func merge(_ offered: [SiteRecord], areOwn: Bool = false) throws {
+        guard !offered.isEmpty else { return }
+        try PrivateFolder.make(folder, in: paths)
+        let lock = try CopiedFile(folder, O_RDONLY)
+        flock(lock.descriptor, LOCK_EX)
+        defer { flock(lock.descriptor, LOCK_UN) }
+        for record in offered {
+            let file = "\(record.kind.rawValue)-\(SHA256.hash(Array(record.name.utf8)).prefix(12).hex).record"
+            guard record.rank > read(file)?.rank ?? 0 else { continue }
+            try KeyFiles.replace("\(folder)/\(file)", record.item.encoded())
+            records[record.id] = record
+        }
+        if areOwn { try KeyFiles.replace(folder + "/changed", []) }
+    }
+
+    /// Keeps records that were made here. Each outranks all that this host knows about its name, whatever the clocks say.
+    package func add(_ made: [SiteRecord]) throws {
+        reload()
+        let now = WallTime.current().milliseconds
+        let stamped = made.map { record in
+            var record = record
+            (record.host, record.time) = (ImageHost.ownName(paths) ?? "", Int(now / 1_000))
+            let rivals = [record.kind, .certificate, .attempt].compactMap { self[$0, record.name]?.rank }
+            // The last digits keep two hosts from making one rank.
+            let rank = max(UInt64(clamping: now) * 1_000, rivals.max() ?? 0) + .random(in: 2..<1_000)
+            if record.rank == 0 { record.rank = rank }
+            return record
+        }
+        try merge(stamped, areOwn: true)
+    }
+}

@@ -1,0 +1,76 @@
+// The distribution's programs that sites work by, and a folder for the files of one run.
+
+import Glibc
+import HostClient
+import HostSupport
+import Primitives
+import Workloads
+
+package enum SiteTool: String {
+    case caddy, lego, openssl
+
+    /// `MESH_CADDY` and `MESH_LEGO` name other builds.
+    var path: String? {
+        let named = getenv("MESH_" + rawValue.uppercased()).map { String(cString: $0) }
+        return ProgramSearch.find(named ?? rawValue, folder: "/", searchPath: "")
+    }
+
+    var missing: Complaint {
+        Complaint("\(rawValue) isn't installed", fix: "as root: apt install \(rawValue)")
+    }
+
+    /// - Returns: its standard output.
+    @discardableResult
+    package static func openSSL(_ words: [String]) throws -> String {
+        guard let path = openssl.path else { throw openssl.missing }
+        let run = try ToolRun.run([path] + words)
+        guard run.hasSucceeded else {
+            throw Complaint(
+                "openssl \(words[0]) failed: \(run.complaints.split(separator: "\n").first ?? "")",
+                fix: "OpenSSL 3 is needed, and room on the disk")
+        }
+        return String(decoding: run.output, as: UTF8.self)
+    }
+
+    static func newKey() throws -> String {
+        try openSSL(["ecparam", "-name", "prime256v1", "-genkey", "-noout"])
+    }
+}
+
+/// A private folder that is removed with this value.
+package final class ScratchFolder {
+    let path: String
+    private let paths: MeshPaths
+
+    package init(_ paths: MeshPaths) throws {
+        (path, self.paths) = ("\(ScratchFolder.parent(paths))/\(try KeyFiles.serial())", paths)
+        try PrivateFolder.make(path, in: paths)
+    }
+
+    private static func parent(_ paths: MeshPaths) -> String { paths.sitesFolder + "/scratch" }
+
+    /// Removes those of processes that were killed.
+    static func sweep(_ paths: MeshPaths) {
+        for name in entries(of: parent(paths)) {
+            let path = "\(parent(paths))/\(name)"
+            if FileStatus(path)?.modified ?? 0 < WallClock.now() - 3_600 {
+                _ = try? ToolRun.run(["rm", "-rf", "--", path])
+            }
+        }
+    }
+
+    /// - Returns: the file's path.
+    @discardableResult
+    package func write(_ text: String, to name: String) throws -> String {
+        let file = "\(path)/\(name)"
+        try PrivateFolder.make(String(file[..<(file.lastIndex(of: "/") ?? file.endIndex)]), in: paths)
+        try KeyFiles.replace(file, Array(text.utf8))
+        return file
+    }
+
+    func read(_ name: String) throws -> String {
+        String(decoding: try FileContent.read("\(path)/\(name)", atMost: 1 << 20), as: UTF8.self)
+    }
+
+    deinit { _ = try? ToolRun.run(["rm", "-rf", "--", path]) }
+}

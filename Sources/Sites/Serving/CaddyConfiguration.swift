@@ -1,0 +1,176 @@
+// Caddy's JSON config for the sites of a plan. It never asks an authority: all certificates stand in the config.
+
+import HostSupport
+import Primitives
+import Workloads
+
+struct CaddyConfiguration {
+    /// The admin socket, in the folder in which Caddy begins.
+    static let socket = "admin.sock"
+    /// While this file is there, each answer tells its client to close the connection.
+    static let closingFile = "closing"
+
+    private let plan: SitePlan
+    private let thumbprint: String?
+    private let pairs: [JSON]
+    private let digest: UInt64
+
+    /// - Parameters:
+    ///   - certificates: those of the sites' own files are added.
+    ///   - thumbprint: of the domain's ACME account.
+    init(plan: SitePlan, certificates: [SiteRecord], thumbprint: String?) {
+        (self.plan, self.thumbprint) = (plan, thumbprint)
+        var (all, seen) = (certificates.map { ($0.certificate, $0.key) }, Set<String>())
+        for site in plan.routes.map(\.site) {
+            guard let certificate = site.contents["certificate"], let key = site.contents["key"],
+                seen.insert(certificate).inserted
+            else { continue }
+            all.append((certificate, key))
+        }
+        pairs = all.map { .object(["certificate": .text($0), "key": .text($1)]) }
+        digest = CBOR.array(all.map { .text($0.0) }).shortHash
+    }
+
+    /// The port inside the workload to which a host's UDP port leads.
+    ///
+    /// HTTP/3 has servers of its own for the sake of Caddy 2.6. That answers a datagram from the right address only if it
+    /// listens at this address alone. It keeps the certificates with which a listener began, and a listener that is closed and
+    /// opened again sometimes stays deaf. So the port changes with the certificates.
+    func datagramPort(for port: UInt16) -> UInt16 {
+        61_000 + UInt16((digest &+ UInt64(plan.securePorts.firstIndex(of: port) ?? 0)) % 4_500)
+    }
+
+    /// - Parameter datagrams: the addresses at which HTTP/3 is served, for each port of the host.
+    func json(datagrams: [UInt16: [String]] = [:]) -> JSON {
+        var servers = Set(plan.routes.map(\.site.httpPort)).sorted().map {
+            ("http-\($0)", plainServer(at: $0))
+        }
+        for port in plan.securePorts { servers += secureServers(at: port, datagrams: datagrams[port] ?? []) }
+        return .object([
+            "admin": .object([
+                "listen": .text("unix/" + CaddyConfiguration.socket), "origins": .texts(["mesh"]),
+                "config": .object(["persist": .bool(false)]),
+            ]),
+            "logging": .object([
+                "logs": .object([
+                    "default": .object(["level": .text("ERROR"), "exclude": .texts(["http.log.access"])]),
+                    "access": .object(["include": .texts(["http.log.access"])]),
+                ])
+            ]),
+            "apps": .object([
+                "tls": .object([
+                    "certificates": .object(["load_pem": .list(pairs)]),
+                    "disable_ocsp_stapling": .bool(true),
+                ]),
+                "http": .object([
+                    // Caddy serves no TLS at this port, which is 80 unless another one is named.
+                    "http_port": .number(Int(plan.routes.first?.site.httpPort ?? 80)),
+                    "servers": .object(servers.map { JSON.Member(key: $0, value: $1) }),
+                ]),
+            ]),
+        ])
+    }
+
+    // MARK: Servers
+
+    private static var closing: JSON {
+        let file = JSON.object(["root": .text("."), "try_files": .texts(["/" + closingFile])])
+        let header = JSON.object(["set": .object(["Connection": .texts(["close"])])])
+        return .route(.object(["file": file]), [.handler("headers", ["response": header])])
+    }
+
+    private func plainServer(at port: UInt16) -> JSON {
+        let own = plan.routes.filter { $0.site.httpPort == port }
+        var routes = [CaddyConfiguration.closing]
+        if let thumbprint {
+            let pattern = JSON.object([
+                "name": .text("acme"), "pattern": .text("^/\\.well-known/acme-challenge/([A-Za-z0-9_-]+)$"),
+            ])
+            routes.append(
+                .route(
+                    .object(["host": .texts(plan.acmeNames), "path_regexp": pattern]),
+                    [.response(200, body: "{http.regexp.acme.1}.\(thumbprint)")]))
+        }
+        routes += CaddyConfiguration.ordered(plan.closures + own).map { route, names in
+            guard !route.isPlain else { return CaddyRoute(route).json(for: names) }
+            let port = route.site.httpsPort == 443 ? "" : ":\(route.site.httpsPort)"
+            let location = JSON.object([
+                "Location": .texts(["https://{http.request.host}\(port){http.request.uri}"])
+            ])
+            return .route(
+                .object(["host": .texts(names)]), [JSON.response(308).adding(["headers": location])])
+        }
+        return server(at: port, routes, own.filter(\.isPlain)).adding(["protocols": .texts(["h1"])])
+    }
+
+    private func secureServers(at port: UInt16, datagrams: [String]) -> [(String, JSON)] {
+        let own = plan.routes.filter { !$0.isPlain && $0.site.httpsPort == port }
+        let routes = CaddyConfiguration.ordered(plan.closures + own).map { CaddyRoute($0).json(for: $1) }
+        func secure(first: [JSON], _ protocols: [String]) -> JSON {
+            server(at: port, first + routes, own).adding([
+                "tls_connection_policies": .list([.object([:])]), "protocols": .texts(protocols),
+            ])
+        }
+        guard !datagrams.isEmpty else { return [("https-\(port)", secure(first: [], ["h1", "h2"]))] }
+        // QUIC's first flight can carry a request from a forged address.
+        let limited = JSON.object([
+            "host": .texts(Set(own.filter { !$0.site.from.isEmpty }.flatMap(\.site.names)).sorted())
+        ])
+        let header = JSON.object(["set": .object(["Alt-Svc": .texts(["h3=\":\(port)\"; ma=86400"])])])
+        let offer = JSON.route(
+            .object(["not": .list([limited])]), [.handler("headers", ["response": header])])
+        let inner = datagramPort(for: port)
+        let quic = secure(first: [.route(limited, [.response(421)])], ["h1", "h3"])
+        // Of several addresses of one server, Caddy 2.6 closes only the last at a reload.
+        return [("https-\(port)", secure(first: [CaddyConfiguration.closing, offer], ["h1", "h2"]))]
+            + datagrams.map { ("quic-\(port)-\($0)", quic.adding(["listen": .texts(["\($0):\(inner)"])])) }
+    }
+
+    /// - Parameter served: of these, requests with a password or a login are logged.
+    private func server(at port: UInt16, _ routes: [JSON], _ served: [SitePlan.Route]) -> JSON {
+        let server = JSON.object([
+            "listen": .texts([":\(port)"]), "automatic_https": .object(["disable": .bool(true)]),
+            "read_header_timeout": .text("60s"),
+            "routes": .list(routes + [.route(nil, [.response(404, body: "No site has this address.\n")])]),
+        ])
+        let guarded = Set(
+            served.filter { !$0.site.passwords.isEmpty || !$0.site.login.isEmpty }.flatMap(\.site.names))
+        guard !guarded.isEmpty else { return server }
+        // Caddy knows no wildcards here.
+        let open =
+            guarded.contains { $0.hasPrefix("*") }
+            ? [] : Set(served.flatMap(\.site.names)).subtracting(guarded)
+        return server.adding(["logs": .object(["skip_hosts": .texts(open.sorted())])])
+    }
+
+    /// The first match holds: whole names come before wildcards, and longer paths before shorter ones. Equal routes keep
+    /// their order.
+    static func ordered(_ routes: [SitePlan.Route]) -> [(SitePlan.Route, [String])] {
+        let sorted = routes.sorted {
+            ($0.site.path.count, $0.site.isExact ? 1 : 0) > ($1.site.path.count, $1.site.isExact ? 1 : 0)
+        }
+        return (0...2).flatMap { breadth in
+            sorted.map {
+                ($0, $0.site.names.filter { ($0 == "*" ? 2 : $0.hasPrefix("*") ? 1 : 0) == breadth })
+            }
+        }.filter { !$0.1.isEmpty }
+    }
+}
+
+extension JSON {
+    static func texts(_ texts: [String]) -> JSON { .list(texts.map { .text($0) }) }
+
+    /// One of Caddy's routes.
+    static func route(_ match: JSON?, _ handlers: [JSON]) -> JSON {
+        let route = JSON.object(["handle": .list(handlers)])
+        return match.map { route.adding(["match": .list([$0])]) } ?? route
+    }
+
+    static func handler(_ name: String, _ members: KeyValuePairs<String, JSON>) -> JSON {
+        JSON.object(members).adding(["handler": .text(name)])
+    }
+
+    static func response(_ status: Int, body: String = "") -> JSON {
+        .handler("static_response", ["status_code": .number(status), "body": .text(body)])
+    }
+}

@@ -1,0 +1,146 @@
+// One site in Caddy's config: the checks of access, and the way to the program.
+
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+struct CaddyRoute {
+    /// Tells the program which person has passed the password or the login. A client's own is removed.
+    private static let userHeader = "X-Forwarded-User"
+
+    private let route: SitePlan.Route
+    private var site: Site { route.site }
+
+    init(_ route: SitePlan.Route) { self.route = route }
+
+    func json(for names: [String]) -> JSON {
+        var match = JSON.object(names == ["*"] ? [:] : ["host": .texts(names)])
+        if !site.path.isEmpty || site.isExact {
+            let own = site.isExact ? [site.path.isEmpty ? "/" : site.path] : [site.path, site.path + "/*"]
+            match = match.adding(["path": .texts(own + (route.login == nil ? [] : ["/oauth2/*"]))])
+        }
+        guard !site.isClosed else {
+            return .route(
+                match, [.response(403, body: "This address is closed, since its guard can't be followed.\n")])
+        }
+        let steps = networks + password + login + stripping + [.route(nil, [proxy(to: route.call)])]
+        return .route(match, [.handler("subroute", ["routes": .list(steps)])])
+    }
+
+    /// Each request has a connection of its own. So a change of version, which loses no new connection, loses no request.
+    private func proxy(to call: WorkloadConfiguration.Call, keepsAlive: Bool? = nil) -> JSON {
+        let keepAlive = JSON.object([
+            "enabled": .bool(keepsAlive ?? site.keepsAlive), "idle_timeout": .text("4s"),
+        ])
+        return .handler(
+            "reverse_proxy",
+            [
+                "upstreams": .list([
+                    .object([
+                        "dial": .text("\(call.target.name).\(call.target.namespace).mesh.:\(call.port ?? 80)")
+                    ])
+                ]),
+                "transport": .object([
+                    "protocol": .text("http"), "compression": .bool(false), "keep_alive": keepAlive,
+                ]),
+                // Caddy repeats a request that has reached the program only if it is a GET.
+                "load_balancing": .object([
+                    "retries": .number(2), "try_duration": .text("10s"), "try_interval": .text("250ms"),
+                ]),
+            ])
+    }
+
+    private var stripping: [JSON] {
+        site.strips && !site.path.isEmpty
+            ? [.route(nil, [.handler("rewrite", ["strip_path_prefix": .text(site.path)])])] : []
+    }
+
+    // MARK: Access
+
+    private var networks: [JSON] {
+        guard !site.from.isEmpty else { return [] }
+        let inside = JSON.object(["remote_ip": .object(["ranges": .texts(site.from.map(\.description))])])
+        return [
+            .route(
+                .object(["not": .list([inside])]),
+                [.response(403, body: "This site isn't open to your address.\n")])
+        ]
+    }
+
+    /// Removes all that a client may claim about itself, and names the person.
+    private static func naming(_ user: String) -> JSON {
+        let claims = [
+            "X-Forwarded-Email", "X-Forwarded-Groups", "X-Forwarded-Preferred-Username", "X_Forwarded_User",
+        ]
+        return .handler(
+            "headers",
+            [
+                "request": .object([
+                    "delete": .texts(claims),
+                    "set": .object([JSON.Member(key: userHeader, value: .texts([user]))]),
+                ])
+            ])
+    }
+
+    private var password: [JSON] {
+        guard !site.passwords.isEmpty else { return [] }
+        let accounts = site.passwords.map { entry in
+            let user = entry.prefix { $0 != ":" }
+            return JSON.object([
+                "username": .text(String(user)),
+                "password": .text(Base64.encode(Array(entry.utf8.dropFirst(user.utf8.count + 1)))),
+            ])
+        }
+        let basic = JSON.object([
+            "accounts": .list(accounts), "hash": .object(["algorithm": .text("bcrypt")]),
+            "hash_cache": .object([:]),
+        ])
+        let check = JSON.handler("authentication", ["providers": .object(["http_basic": basic])])
+        let removal = JSON.handler("headers", ["request": .object(["delete": .texts(["Authorization"])])])
+        return [.route(nil, [check, removal, CaddyRoute.naming("{http.auth.user.id}")])]
+    }
+
+    /// oauth2-proxy is asked about each request, and has the paths below `/oauth2/` for itself.
+    private var login: [JSON] {
+        guard let call = route.login else { return [] }
+        let addresses = site.allowed.joined(separator: ",").replacing("+", with: "%2B")
+        let person = "{http.reverse_proxy.header.X-Auth-Request-Email}"
+        // Caddy's log takes the person from this placeholder.
+        let record = JSON.handler(
+            "map",
+            [
+                "source": .text("{http.request.header.\(CaddyRoute.userHeader)}"),
+                "destinations": .texts(["{http.auth.user.id}"]),
+                "mappings": .list([.object(["input_regexp": .text("^(.*)$"), "outputs": .texts(["${1}"])])]),
+            ])
+        let back = JSON.object([
+            "X-Auth-Request-Redirect": .texts([
+                "{http.request.scheme}://{http.request.hostport}{http.request.orig_uri}"
+            ])
+        ])
+        let start = proxy(to: call, keepsAlive: false).adding([
+            "rewrite": .object(["method": .text("GET"), "uri": .text("/oauth2/start?")]),
+            "headers": .object(["request": .object(["set": back])]),
+        ])
+        func outcome(_ status: Int, _ handlers: [JSON]) -> JSON {
+            .object([
+                "match": .object(["status_code": .list([.number(status)])]),
+                "routes": .list([.route(nil, handlers)]),
+            ])
+        }
+        let question = proxy(to: call, keepsAlive: true).adding([
+            "rewrite": .object([
+                "method": .text("GET"),
+                "uri": .text("/oauth2/auth?" + (addresses.isEmpty ? "" : "allowed_emails=\(addresses)")),
+            ]),
+            "handle_response": .list([
+                outcome(2, [CaddyRoute.naming(person), record]), outcome(401, [start]),
+            ]),
+        ])
+        return [
+            .route(.object(["path": .texts(["/oauth2/*"])]), [proxy(to: call, keepsAlive: false)]),
+            .route(nil, [question]),
+        ]
+    }
+}

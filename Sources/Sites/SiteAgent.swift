@@ -1,0 +1,122 @@
+// A host's part in serving sites. The volume agent keeps it running while any order has one.
+//
+// Theory of operation
+//
+//   From the standing orders it derives a `SitePlan`, and from that and the `SiteStore` the config of Caddy, which runs as the
+//   workload `mesh/sites`. It exchanges keys and certificates with the other hosts (`SitePeers`), and takes its turn at
+//   obtaining them (`SiteRenewal`). Caddy serves on while the agent is down.
+
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import Workloads
+
+package final class SiteAgent {
+    private let paths: MeshPaths
+    private var plan = SitePlan([])
+    private var orderFiles: [String] = []
+    private var store: SiteStore
+    private var server: SiteServer
+    private var peers = SitePeers()
+    private var renewal = SiteRenewal()
+    private var host = (name: "", status: SiteStatus.Peer())
+    private var ownChange: [Int] = []
+    private var status = SiteStatus()
+    private var written: SiteStatus?
+
+    /// Whether there are sites, or a server is left of them.
+    package static func isNeeded(_ paths: MeshPaths) -> Bool {
+        if StoredOrders.order(PlacementOrder.key(of: .sites), .host, in: paths) != nil { return true }
+        guard let runner = try? RunnerClient(paths) else { return false }
+        return (try? SitePlan.standing(runner).routes.isEmpty) == false
+    }
+
+    package init(_ paths: MeshPaths) throws {
+        (self.paths, store, server) = (paths, try SiteStore(paths), SiteServer(paths: paths))
+    }
+
+    package func run() throws {
+        ScratchFolder.sweep(paths)
+        var (seen, looksAt, plansAt) = ([[Int]](), 0, 0)
+        while true {
+            let now = monotonicMilliseconds()
+            let hasEnded = [peers.reap(at: now), renewal.reap(at: now)].contains(true)
+            let stamps = [orderPaths.flatMap(SiteStore.stamp), SiteStore.stamp(store.folder)]
+            if hasEnded || stamps != seen || now >= looksAt {
+                guard let runner = try RunnerClient(paths) else {
+                    throw Complaint("no runner runs", fix: "see mesh ps")
+                }
+                // A full disk keeps orders from being written.
+                if stamps.first != seen.first || now >= plansAt {
+                    try readOrders(runner)
+                    plansAt = now + 30_000
+                }
+                try look(runner, at: now)
+                // Without sites its questions would keep an idle runner alive.
+                let pause = server.isStarting ? 100 : plan.routes.isEmpty ? 3_600_000 : 3_000
+                (seen, looksAt) = (stamps, now + pause)
+            }
+            usleep(peers.isBusy || renewal.isBusy || server.isStarting ? 50_000 : 250_000)
+        }
+    }
+
+    /// The folders of orders, and the files of those with sites, which a stop changes in place.
+    private var orderPaths: [String] {
+        OrderScope.allCases.map(paths.ordersFolder) + orderFiles
+    }
+
+    private func readOrders(_ runner: RunnerClient) throws {
+        plan = try SitePlan(runner)
+        orderFiles = Set(plan.routes.map { paths.orderFile(PlacementOrder.key(of: $0.workload), $0.scope) })
+            .sorted()
+        host.name = ImageHost.ownName(paths) ?? ""
+        host.status.hasKeys = HostPeer.own(paths)?.mayRunEverything ?? true
+        let keys = entries(of: paths.ordersFolder(.domain)).filter {
+            $0.hasPrefix(PlacementOrder.keyPrefix + "host")
+        }
+        for order in keys.compactMap({ StoredOrders.order($0, .domain, in: paths) }) {
+            guard case .host(_, PlacementOrder.removedDuty, _) = order.subject else { continue }
+            renewal.lastRemoval = max(renewal.lastRemoval, Int(order.issuedAt.milliseconds / 1_000))
+        }
+    }
+
+    private func look(_ runner: RunnerClient, at now: Int) throws {
+        if store.folder != (try SiteStore.folder(paths)) { store = try SiteStore(paths) }
+        if store.ownChange != ownChange {
+            ownChange = store.ownChange
+            peers.exchangeAnew(at: now)
+        }
+        store.reload()
+        host.status.hasLego = SiteTool.lego.path != nil
+        // Nil while the other hosts aren't heard yet.
+        var others: [HostStatus]? = []
+        if !plan.digest(.domain).isEmpty {
+            let all = try DomainHosts(runner)?.all() ?? []
+            others =
+                all.isEmpty
+                ? nil : all.filter { $0.isAlive && $0.hostStatus.host != host.name }.map(\.hostStatus)
+        }
+        if let others { peers.follow(others) }
+        try server.keep(plan, store, runner, at: now)
+        if others != nil {
+            // A challenge that no host answers would count against the authority's limit.
+            let isServed = server.problem == nil || peers.answers.values.contains { $0.problem.isEmpty }
+            renewal.act(plan, store, &peers, host: host, isServing: !server.isStarting && isServed, at: now)
+        }
+        if !server.isStarting {
+            (status.ownPlan, status.domainPlan, status.store) = (
+                plan.digest(.host), plan.digest(.domain), store.digest
+            )
+        } else {
+            status.store = ""
+        }
+        (status.problem, status.blocked) = (server.problem, server.blocked)
+        (status.signingProblem, status.orderProblem) = (server.signingProblem, renewal.problem)
+        (status.isShared, status.others) = (peers.haveExchanged(at: now), peers.problems)
+        if status != written, (try? status.write(paths)) != nil { written = status }
+        SiteTroubles.note(plan, store, paths)
+        peers.call(paths, at: now)
+    }
+}

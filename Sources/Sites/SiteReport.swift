@@ -1,0 +1,198 @@
+// The state of each site as this host sees it, for `mesh site`, `mesh apply` and `mesh check`.
+
+import Glibc
+import HostClient
+import HostSupport
+import Primitives
+import Workloads
+
+package struct SiteReport {
+    package enum State: Equatable {
+        case served
+        /// It is served, but that will end unless somebody acts.
+        case endangered(Complaint)
+        case waiting
+        case stopped
+        case failed(Complaint)
+
+        package var problem: Complaint? {
+            switch self {
+            case .endangered(let why), .failed(let why): why
+            case .served, .waiting, .stopped: nil
+            }
+        }
+
+        package var word: String {
+            switch self {
+            case .served, .endangered: "served"
+            case .waiting: "waiting"
+            case .stopped: "stopped"
+            case .failed: "failed"
+            }
+        }
+    }
+
+    package struct Row {
+        package let name: String
+        package let route: SitePlan.Route
+        package var state = State.served
+        /// When its certificate ends, in seconds since 1970; nil for plain HTTP and for the domain's own authority.
+        package var end: Int?
+        /// The host that obtained it.
+        package var host: String?
+
+        package var address: String { route.address(of: name) }
+    }
+
+    static let warningSeconds = 14 * 86_400
+
+    private let runner: RunnerClient
+    package private(set) var plan: SitePlan
+    private(set) var store: SiteStore
+    package private(set) var status: SiteStatus?
+
+    package init(_ runner: RunnerClient) throws {
+        self.runner = runner
+        (plan, store, status) = (try SitePlan(runner), try SiteStore(runner.paths), SiteStatus(runner.paths))
+    }
+
+    /// Nil where no runner runs.
+    init?(_ paths: MeshPaths) {
+        guard let runner = try? RunnerClient(paths) else { return nil }
+        try? self.init(runner)
+    }
+
+    package var rows: [Row] {
+        let now = WallClock.now()
+        return plan.routes.flatMap { route in
+            let end = route.site.contents["certificate"].flatMap { CertificateFacts(pem: $0)?.end }
+            return route.site.names.map { name in
+                var row = Row(name: name, route: route, end: end)
+                row.state = certificateState(&row, at: now)
+                row.state = plan.isWanted ? serverState(route) ?? row.state : .stopped
+                return row
+            }
+        }
+    }
+
+    /// Nil where Caddy serves the route.
+    private func serverState(_ route: SitePlan.Route) -> State? {
+        guard let status, status.ownPlan == plan.digest(.host), status.domainPlan == plan.digest(.domain),
+            !status.store.isEmpty
+        else { return .waiting }
+        return (status.problem ?? status.blocked[route.ports[0].description]).map { .failed($0) }
+    }
+
+    private func certificateState(_ row: inout Row, at now: Int) -> State {
+        switch plan.issuer(of: row.name) {
+        case .none: return .served
+        case .own:
+            if store[.authority] == nil { return status?.orderProblem.map { .failed($0) } ?? .waiting }
+            return status?.signingProblem.map { .failed($0) } ?? .served
+        case .files:
+            guard let end = row.end, end - now < SiteReport.warningSeconds else { return .served }
+            let why = Complaint(
+                "its certificate \(end < now ? "ended" : "ends") at \(WallClock.rfc3339(end))",
+                fix: "replace the files, and apply again")
+            return end < now ? .failed(why) : .endangered(why)
+        case .acme:
+            guard let order = CertificateOrder(plan.subject(of: row.name), in: plan) else { return .waiting }
+            let held = store[.certificate, order.name]
+            (row.end, row.host) = (held?.end, held?.host)
+            guard order.isNeeded(in: store, at: now) else { return .served }
+            let failure = order.failure(in: store).map { Complaint($0.what, fix: $0.fix) }
+            let closed =
+                order.site.dns.isEmpty && failure != nil ? status?.blocked["\(order.site.httpPort)/tcp"] : nil
+            let isValid = held.map { $0.end > now && $0.source == order.directory } ?? false
+            guard let why = closed ?? failure ?? status?.orderProblem else {
+                return isValid && store.attempt(for: order.name)?.isForced != true ? .served : .waiting
+            }
+            return isValid
+                ? .endangered(Complaint("its certificate isn't renewed: \(why.what)", fix: why.fix))
+                : .failed(why)
+        }
+    }
+
+    /// Has the certificates of these rows ordered now, whatever pause follows from their failures.
+    ///
+    /// - Parameter isForced: also those that are good.
+    package func request(_ rows: [Row], isForced: Bool) throws {
+        let orders = Set(rows.map { plan.subject(of: $0.name) }).compactMap { CertificateOrder($0, in: plan) }
+        try store.add(
+            orders.filter { isForced || $0.failure(in: store) != nil }.map { order in
+                var request = SiteRecord(.attempt, order.name)
+                request.isForced = isForced
+                return request
+            })
+    }
+
+    /// Until none of the chosen rows waits and the other hosts have its certificate, or the time is over.
+    ///
+    /// - Parameter grace: a problem is believed only after this time.
+    package mutating func wait(grace: Int, patience: Int, for isChosen: (Row) -> Bool) throws -> [Row] {
+        let begin = monotonicMilliseconds()
+        var stamps: [[Int]] = []
+        while true {
+            let present = OrderScope.allCases.map { SiteStore.stamp(runner.paths.ordersFolder($0)) }
+            if present != stamps { (plan, stamps) = (try SitePlan(runner), present) }
+            if store.folder == (try SiteStore.folder(runner.paths)) {
+                store.reload()
+            } else {
+                store = try SiteStore(runner.paths)
+            }
+            status = SiteStatus(runner.paths)
+            let (chosen, waited) = (rows.filter(isChosen), monotonicMilliseconds() - begin)
+            let isOver = chosen.allSatisfy {
+                $0.state != .waiting && ($0.state.problem == nil || waited > grace)
+            }
+            let isCurrent = status?.store == store.digest && status?.isShared == true || !plan.isWanted
+            if isOver && isCurrent || waited > patience { return chosen }
+            usleep(100_000)
+        }
+    }
+
+    // MARK: Wording
+
+    package static func grouped(_ rows: [Row]) -> [(state: State, rows: [Row])] {
+        var groups: [(state: State, rows: [Row])] = []
+        for row in rows {
+            if let index = groups.firstIndex(where: { $0.state == row.state }) {
+                groups[index].rows.append(row)
+            } else {
+                groups.append((row.state, [row]))
+            }
+        }
+        return groups
+    }
+
+    package static func addresses(_ rows: [Row]) -> String {
+        rows.prefix(3).map(\.address).joined(separator: ", ")
+            + (rows.count > 3 ? " and \(rows.count - 3) more" : "")
+    }
+
+    /// For `mesh check`.
+    package static func findings(_ paths: MeshPaths) -> [Finding] {
+        guard let report = SiteReport(paths) else { return [] }
+        var findings: [Finding] = grouped(report.rows).compactMap { state, rows in
+            switch state {
+            case .served: .ok("sites", "\(addresses(rows)): served")
+            case .stopped: nil
+            case .waiting: .note("sites", "\(addresses(rows)): not served yet", fix: "see mesh site list")
+            case .endangered(let why), .failed(let why):
+                .bad("sites", "\(addresses(rows)): \(why.what)", fix: why.fix)
+            }
+        }
+        findings += report.plan.conflicts.map {
+            .bad("sites", "\($0.workload): \($0.complaint.what)", fix: $0.complaint.fix)
+        }
+        guard report.plan.isWanted, let status = report.status else { return findings }
+        for (_, why) in status.blocked.sorted(by: { $0.key < $1.key })
+        where !findings.contains(where: { $0.fix == why.fix }) {
+            findings.append(.note("sites", why.what, fix: why.fix))
+        }
+        return findings
+            + status.others.sorted { $0.key < $1.key }.map {
+                .note("sites", "on \($0): \($1.what)", fix: $1.fix)
+            }
+    }
+}

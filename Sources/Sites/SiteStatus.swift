@@ -1,0 +1,76 @@
+// The file in which a host's `SiteAgent` tells commands and other hosts how far it is.
+
+import HostClient
+import HostSupport
+import Workloads
+
+package struct SiteStatus: Equatable {
+    /// Another host, as of the last exchange with it.
+    struct Peer: Equatable {
+        var hasKeys = false
+        var hasLego = false
+        var problem = ""
+    }
+
+    /// The digests of the sites and of the records that Caddy has loaded, or has failed to load.
+    var ownPlan = ""
+    var domainPlan = ""
+    var store = ""
+    /// Whether no other host is waited for.
+    var isShared = false
+    /// Why no site is served.
+    var problem: Complaint?
+    /// Why no host orders certificates, and why this one signs none by the domain's own authority.
+    var orderProblem: Complaint?
+    var signingProblem: Complaint?
+    /// By the ports that can't be opened, as `80/tcp`.
+    var blocked: [String: Complaint] = [:]
+    /// The problems of other hosts, by their names.
+    package var others: [String: Complaint] = [:]
+
+    init() {}
+
+    /// One line for other hosts; empty where all is well.
+    var summary: String {
+        (problem ?? signingProblem ?? blocked.min { $0.key < $1.key }?.value)?.description ?? ""
+    }
+
+    private static func file(_ paths: MeshPaths) -> String { paths.sitesFolder + "/status.json" }
+
+    init?(_ paths: MeshPaths) {
+        guard
+            let json = (try? FileContent.read(SiteStatus.file(paths), atMost: 1 << 20)).flatMap({
+                JSON(parsing: $0)
+            })
+        else {
+            return nil
+        }
+        func complaint(_ json: JSON) -> Complaint? {
+            json["what"].text.map { Complaint($0, fix: json["fix"].text ?? "") }
+        }
+        (ownPlan, domainPlan) = (json["own_plan"].text ?? "", json["domain_plan"].text ?? "")
+        (store, isShared) = (json["store"].text ?? "", json["shared"].bool == true)
+        (problem, orderProblem) = (complaint(json["problem"]), complaint(json["order_problem"]))
+        signingProblem = complaint(json["signing_problem"])
+        for entry in json["blocked"].list { blocked[entry["of"].text ?? ""] = complaint(entry) }
+        for entry in json["others"].list { others[entry["of"].text ?? ""] = complaint(entry) }
+    }
+
+    func write(_ paths: MeshPaths) throws {
+        func json(_ complaint: Complaint?) -> JSON {
+            complaint.map { .object(["what": .text($0.what), "fix": .text($0.fix)]) } ?? .null
+        }
+        func list(_ all: [String: Complaint]) -> JSON {
+            .list(all.map { json($1).adding(["of": .text($0)]) })
+        }
+        let whole = JSON.object([
+            "own_plan": .text(ownPlan), "domain_plan": .text(domainPlan), "store": .text(store),
+            "shared": .bool(isShared),
+            "problem": json(problem), "order_problem": json(orderProblem),
+            "signing_problem": json(signingProblem), "blocked": list(blocked),
+            "others": list(others),
+        ])
+        try PrivateFolder.make(paths.sitesFolder, in: paths)
+        try KeyFiles.replace(SiteStatus.file(paths), Array(whole.description.utf8))
+    }
+}

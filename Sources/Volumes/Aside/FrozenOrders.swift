@@ -1,0 +1,106 @@
+// Orders of earlier releases that carry frozen files of a volume (`GeneratedVolume`).
+//
+// Theory of operation
+//
+//   Runners of those releases write such files over the volume, even for an order that restarts nothing. So the agent of a host
+//   with an operator's key signs the order again without them. A workload that runs on the volume's home is tied to it by the
+//   same order. Any other one fails `mesh check` until it gets there, by its next start or by `mesh apply`.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package enum FrozenOrders {
+    /// A spec's untied volumes that it writes, or that another order has. The others are only read, and keep their files. Pure.
+    static func liveVolumes(of spec: WorkloadSpec, among works: [PlacedList.Work]) -> Set<String> {
+        spec.untiedVolumes.filter { volume in
+            works.contains { $0.workload != spec.workload && $0.volumes.contains(volume) }
+                || spec.typed?.writtenVolumes.contains(volume) == true
+        }
+    }
+
+    /// The spec without frozen files of live volumes, and tied to their home where that restarts nothing. Pure.
+    static func disarmed(_ spec: WorkloadSpec, among works: [PlacedList.Work], on hosts: [HostStatus])
+        -> WorkloadSpec
+    {
+        let live = liveVolumes(of: spec, among: works)
+        guard !live.isEmpty else { return spec }
+        var next = spec
+        next.statedLaunchVersion = spec.launchVersion
+        next.files.removeAll { live.contains(spec.title(ofVolume: $0.volume)) }
+        let owners = works.filter {
+            $0.workload != spec.workload && $0.volumes.contains(where: live.contains)
+        }
+        let running = hosts.filter { $0.claims.keys.contains { $0.workload == spec.workload } }.map(\.host)
+        let homes = Set(owners.map(\.home) + running + (spec.place.home.isEmpty ? [] : [spec.place.home]))
+        guard homes.count == 1, let home = hosts.first(where: { homes.contains($0.host) }),
+            spec.place.count != .eachHost, spec.place.conditions.allSatisfy(home.meets),
+            !spec.place.data.takesOver
+        else { return next }
+        // A program that was started without a lease is restarted once it needs one.
+        let hasLease = works.contains {
+            $0.home == home.host && $0.workload.namespace == spec.workload.namespace
+                && $0.place.data.takesOver
+        }
+        guard running.isEmpty || !hasLease else { return next }
+        next.volumes += live.sorted()
+        (next.place.home, next.place.isExclusive) = (home.host, true)
+        next.place.data.epoch = (owners.map(\.place.data.epoch) + [spec.place.data.epoch]).max() ?? 0
+        return next
+    }
+
+    /// Signs those of the domain again, as far as this host's key goes.
+    package static func disarm(_ hosts: DomainHosts) throws {
+        guard let key = hosts.key else { return }
+        let (works, statuses) = (try hosts.placed().works, try hosts.all().map(\.hostStatus))
+        func disarmed(_ order: PlacementOrder) -> PlacementOrder {
+            guard case .run(let spec, let isStopped, let turn) = order.subject else { return order }
+            var next = order
+            next.subject = .run(
+                self.disarmed(spec, among: works, on: statuses), isStopped: isStopped, turn: turn)
+            return next
+        }
+        for name in works.map(\.workload) where hosts.mayOperate(name) {
+            guard let order = try hosts.order(of: name), !order.isPause, order.spec?.isOutline == false else {
+                continue
+            }
+            let (next, former) = (disarmed(order), try hosts.order(of: name, former: true) ?? order)
+            if next != order { _ = try hosts.ask(.place(key.signedAnew(next))) }
+            // The runner has taken the replaced order for the former one. A rollback or a fallback needs the true one.
+            if next != order || disarmed(former).spec?.files != former.spec?.files {
+                _ = try hosts.ask(.placeFormer(key.signedAnew(disarmed(former))))
+            }
+        }
+    }
+
+    /// Sets aside the directories that the runner has marked as frozen, once no program reads them.
+    package static func setDirectoriesAside(_ paths: MeshPaths) throws {
+        for volume in KeptVolume.all(in: paths) where FileStatus(paths.frozenMark(of: volume.title)) != nil {
+            guard VolumeRecords(paths: paths).record(of: volume.title) == nil,
+                VolumeWriters(of: [volume.title], in: paths, withReaders: true).launches.isEmpty,
+                FileStatus(paths.frozenMark(of: volume.title)) != nil
+            else { continue }
+            try volume.setAside(paths)
+        }
+    }
+
+    /// For `mesh check`.
+    package static func findings(_ paths: MeshPaths) -> [Finding] {
+        guard let hosts = DomainHosts.ofVolumes(paths), let works = try? hosts.placed().works else {
+            return []
+        }
+        return works.compactMap { work in
+            guard let spec = (try? hosts.order(of: work.workload))?.spec,
+                case let live = liveVolumes(of: spec, among: works), !live.isEmpty
+            else { return nil }
+            return .bad(
+                "volumes",
+                "\(work.workload) isn't tied to the host of \(live.sorted().joined(separator: ", ")), and may see old files",
+                fix: "apply its file again: mesh apply \(work.source)")
+        }
+    }
+}

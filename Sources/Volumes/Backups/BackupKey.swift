@@ -1,0 +1,114 @@
+// The key of backups whose file names no password.
+//
+// Theory of operation
+//
+//   `mesh apply` makes it, prints it, and keeps it in a file. The order carries only its id, a hash. Each host that may run
+//   the service fetches the key from one that has it, over a `HostLink`, whose certificates say who may.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package struct BackupKey {
+    let text: String
+
+    var id: String { BLAKE2b.hash(Array("mesh backup key \(text)".utf8)).prefix(12).hex }
+
+    static func id(of settings: BackupSettings) -> String {
+        settings.password.isEmpty ? settings.keyID : BackupKey(text: settings.password).id
+    }
+
+    // MARK: This host's files
+
+    private static func folder(_ volume: String, _ paths: MeshPaths) -> String {
+        "\(paths.backupKeysFolder)/\(KeptVolume(volume, in: paths).namespace)"
+    }
+
+    private static func read(_ file: String) -> BackupKey? {
+        (try? FileContent.read(file, atMost: 4_096)).map {
+            BackupKey(text: String(decoding: $0, as: UTF8.self))
+        }
+    }
+
+    /// The key of these settings, where this host has it.
+    static func held(_ settings: BackupSettings, of volume: String, _ paths: MeshPaths) -> BackupKey? {
+        guard settings.password.isEmpty else { return BackupKey(text: settings.password) }
+        return read("\(folder(volume, paths))/\(settings.keyID)").flatMap {
+            $0.id == settings.keyID ? $0 : nil
+        }
+    }
+
+    /// Keeps it under its id, and as the last key of each volume, which a later `mesh apply` goes on with.
+    func keep(for volumes: [String], _ paths: MeshPaths) throws {
+        guard let first = volumes.first else { return }
+        let folder = BackupKey.folder(first, paths)
+        try PrivateFolder.make(folder, in: paths)
+        let lock = try CopiedFile(folder, O_RDONLY)
+        flock(lock.descriptor, LOCK_EX)
+        defer { flock(lock.descriptor, LOCK_UN) }
+        for name in volumes.map({ "of-" + KeptVolume($0, in: paths).name }) + [id] {
+            try KeyFiles.replace("\(folder)/\(name)", Array(text.utf8))
+        }
+    }
+
+    /// The key that this host has kept last for one of these volumes.
+    static func last(of volumes: [String], _ paths: MeshPaths) -> BackupKey? {
+        volumes.lazy.compactMap { read("\(folder($0, paths))/of-\(KeptVolume($0, in: paths).name)") }.first
+    }
+
+    static func random() throws -> BackupKey {
+        let bytes = try KeyFiles.random().withUnsafeBytes { Array($0) }
+        return BackupKey(text: (0..<5).map { bytes[$0 * 4..<$0 * 4 + 4].hex }.joined(separator: "-"))
+    }
+
+    // MARK: Other hosts
+
+    /// Whether this host may run the service, and lacks its key.
+    package static func isMissing(for group: VolumeGroup, _ paths: MeshPaths) -> Bool {
+        guard let settings = group.backups.first, !settings.keyID.isEmpty else {
+            return false
+        }
+        return held(settings, of: group.volumes[0], paths) == nil
+            && HostPeer.own(paths)?.mayRun(group.workloads) == true
+    }
+
+    /// This host's, or else another host's.
+    @discardableResult
+    package static func needed(for group: VolumeGroup, _ paths: MeshPaths) throws -> BackupKey {
+        let settings = group.backups.first ?? BackupSettings()
+        if let key = held(settings, of: group.volumes[0], paths) { return key }
+        let others = try DomainHosts.ofVolumes(paths)?.all().filter(\.isAlive).map(\.hostStatus).filter {
+            $0.details.copiesVolumes && $0.host != ImageHost.ownName(paths)
+        }
+        for host in (others ?? []).map(\.host).shuffled() {
+            guard
+                case .bytes(let bytes)? = try? HostLink(to: host, paths).ask(.key(volume: group.volumes[0])),
+                case let key = BackupKey(text: String(decoding: bytes, as: UTF8.self)),
+                key.id == settings.keyID
+            else { continue }
+            try key.keep(for: group.volumes, paths)
+            return key
+        }
+        throw Complaint(
+            "this host lacks the key of \(group.title)'s backups, and no other host gives it out",
+            fix:
+                "name the key that mesh apply has printed: RESTIC_PASSWORD=… for a restore, password: in the file"
+        )
+    }
+
+    package static func answer(to peer: HostPeer, for group: VolumeGroup, _ paths: MeshPaths) throws
+        -> HostMessage
+    {
+        guard peer.mayRun(group.workloads), let settings = group.backups.first,
+            let key = held(settings, of: group.volumes[0], paths)
+        else {
+            throw Complaint(
+                "it has no key of \(group.title) for \(peer.host)", fix: "see mesh invite --may-run")
+        }
+        return .bytes(Array(key.text.utf8))
+    }
+}

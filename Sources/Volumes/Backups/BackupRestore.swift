@@ -1,0 +1,95 @@
+// `mesh volume restore --backup`: all volumes of the newest backup, from one moment. Volumes that lie here are kept aside.
+
+import ConfigFiles
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Workloads
+
+package enum BackupRestore {
+    /// - Parameter repository: nil for that of the service's order.
+    /// - Returns: the volumes, and the backup's age in seconds.
+    package static func restore(_ volume: KeptVolume, from repository: String?, _ place: MeshDirectories)
+        throws -> (
+            volumes: [KeptVolume], age: Int
+        )
+    {
+        let paths = place.paths
+        let typed = getenv("RESTIC_PASSWORD").flatMap {
+            $0[0] == 0 ? nil : BackupKey(text: String(cString: $0))
+        }
+        let restic = try restic(of: volume, repository, typed, paths)
+        try restic.chooseKeyFile()
+        guard let backup = try restic.newest(of: volume.title) else {
+            throw Complaint("the repository has no backup of \(volume.title)", fix: "check the names of both")
+        }
+        let volumes = backup.volumes.map { KeptVolume($0, in: paths) }.filter {
+            $0.namespace == volume.namespace && (try? ConfigurationGrammar.volumeName($0.name)) != nil
+        }
+        for volume in volumes {
+            try volume.refuseRunning(place)
+            try volume.refuseMounted()
+        }
+        let store = try SnapshotStore(.backup, of: volumes.map(\.title), in: paths)
+        defer { store.remove() }
+        let tree = try restic.restore(backup, into: store)
+        guard volumes.allSatisfy({ FileStatus("\(tree)/\($0.name)", followsLink: false)?.isLink == false })
+        else {
+            throw Complaint(
+                "the backup \(backup.id.prefix(8)) lacks a volume that it names",
+                fix: "look at it with restic")
+        }
+        try DiskRoom.sync(store.folder)
+        // The next backups go on with it.
+        try typed?.keep(for: volumes.map(\.title), paths)
+        for volume in volumes { try volume.take(from: tree, paths) }
+        return (volumes, max(0, WallClock.now() - backup.seconds))
+    }
+
+    /// Starts the service here where its home was given up.
+    ///
+    /// - Returns: a line about it, or about the next step; empty where no service waits.
+    package static func resume(_ volume: KeptVolume, _ paths: MeshPaths) throws -> String {
+        guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths),
+            let group = try? hosts.group(withVolume: volume.title), !group.home.isEmpty,
+            try !HostDuty.isAlive(group.home, hosts)
+        else { return "" }
+        let all = try hosts.all().map(\.hostStatus)
+        guard !all.contains(where: { $0.host == group.home }), own.mayRun(group.workloads),
+            all.contains(where: { $0.host == own.host && $0.duty == .open && group.fits($0) }),
+            group.members.allSatisfy({ hosts.mayOperate($0.spec.workload) })
+        else {
+            return
+                "if \(group.home) is off, this starts \(group.title) from it: mesh hosts drain \(group.home) --off"
+        }
+        try group.rehome(on: own.host, hosts)
+        return "\(group.title) begins with it on \(own.host)"
+    }
+
+    /// - Parameter typed: the key in place of the service's.
+    private static func restic(
+        of volume: KeptVolume, _ repository: String?, _ typed: BackupKey?, _ paths: MeshPaths
+    )
+        throws -> Restic
+    {
+        let group = try VolumeGroup.known(paths).first {
+            $0.volumes.contains(volume.title) && !$0.backups.isEmpty
+        }
+        var settings = group?.backups.first ?? BackupSettings()
+        if let repository {
+            settings.repository = try PolicyGrammar.stated { () throws(ConfigurationError) in
+                try BackupSettings.repository(repository)
+            }
+        } else if group == nil {
+            throw Complaint(
+                "no service that is known here backs \(volume.title) up",
+                fix: "name the place: RESTIC_PASSWORD=… mesh volume restore --backup \(volume.title) PLACE")
+        }
+        guard let key = try typed ?? group.map({ try BackupKey.needed(for: $0, paths) }) else {
+            throw Complaint(
+                "the backups' key is missing", fix: "set the variable RESTIC_PASSWORD", exitCode: 64)
+        }
+        return try Restic(settings, key: key, for: volume.title, paths)
+    }
+}

@@ -1,0 +1,93 @@
+// The files of a repository that is a directory here, or that another host of the domain keeps.
+
+import Glibc
+import HostClient
+import HostSupport
+import Primitives
+import SystemIO
+import Workloads
+
+protocol RepositoryFiles {
+    /// - Parameter name: `config`, or `keys/NAME`.
+    /// - Returns: nil where it isn't there.
+    func read(_ name: String) throws -> [UInt8]?
+    func keyNames() throws -> [String]
+    func setAside(key name: String) throws
+}
+
+struct RepositoryDirectory: RepositoryFiles {
+    let path: String
+
+    func read(_ name: String) throws -> [UInt8]? { try read(name, atMost: 1 << 16) }
+
+    func read(_ name: String, atMost maximum: Int) throws -> [UInt8]? {
+        guard FileStatus("\(path)/\(name)") != nil else { return nil }
+        return try FileContent.read("\(path)/\(name)", atMost: maximum)
+    }
+
+    func keyNames() -> [String] { names(in: "keys") }
+
+    /// restic names its finished files by their hashes.
+    func names(in subdirectory: String) -> [String] {
+        entries(of: "\(path)/\(subdirectory)").filter { ImageName.isDigest("sha256:" + $0) }
+    }
+
+    func setAside(key name: String) throws { try setAside("keys/" + name) }
+
+    /// Moves `KIND/…/NAME` to `KIND-aside/NAME`, where restic doesn't look.
+    func setAside(_ name: String) throws {
+        let parts = name.split(separator: "/")
+        let aside = "\(path)/\(parts[0])-aside"
+        mkdir(aside, 0o700)
+        // Another host may have just done it.
+        guard Durable.rename("\(path)/\(name)", to: "\(aside)/\(parts[parts.count - 1])") || errno == ENOENT
+        else {
+            throw DiskRoom.failure(aside)
+        }
+    }
+
+    /// Hosts that mount this directory take turns by a lock in it.
+    func locked<Value>(_ body: () throws -> Value) throws -> Value {
+        let lock = try CopiedFile(path + "/.lock", O_RDWR | O_CREAT)
+        flock(lock.descriptor, LOCK_EX)
+        defer { withExtendedLifetime(lock) { _ = unlink(path + "/.lock") } }
+        return try body()
+    }
+}
+
+/// Asks the other host's `HeldRepository`, as restic does.
+final class HeldRepositoryFiles: RepositoryFiles {
+    private let host: String
+    private let request: HostMessage
+    private let paths: MeshPaths
+    private var link: HostLink?
+
+    init(on host: String, volume: String, keyID: String, _ paths: MeshPaths) {
+        (self.host, request, self.paths) = (host, .repository(volume: volume, keyID: keyID), paths)
+    }
+
+    func read(_ name: String) throws -> [UInt8]? { try ask(.get, name) }
+
+    func keyNames() throws -> [String] {
+        let names = JSON(parsing: try ask(.get, "keys/") ?? [])?.list.compactMap { $0["name"].text } ?? []
+        return names.filter { ImageName.isDigest("sha256:" + $0) }
+    }
+
+    func setAside(key name: String) throws { _ = try ask(.delete, "keys/" + name) }
+
+    /// - Returns: the body; nil for any status but 200.
+    private func ask(_ method: RepositoryRequest.Method, _ name: String) throws -> [UInt8]? {
+        let response = try Complaint.at(host) {
+            let open = try link ?? RepositoryRelay.open(request, at: host, paths)
+            link = open
+            try open.send(Array("\(method.rawValue) /mesh/\(name) HTTP/1.1".utf8))
+            try open.send([UInt8]())
+            return try open.answerBytes(within: HostLink.silenceSeconds)
+        }
+        guard response.starts(with: "HTTP/1.1 200".utf8), let end = response.firstRange(of: [13, 10, 13, 10])
+        else {
+            return nil
+        }
+        return Array(response[end.upperBound...])
+    }
+}

@@ -1,0 +1,109 @@
+// `to: host:NAME`, beside restic: a port on loopback whose requests go to that host's `HeldRepository`.
+//
+// A random token in the path keeps other users out. The relay is a child process, and ends at the first failure: restic
+// would try again for minutes, and never tell the reason.
+
+import CLinuxShims
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import Workloads
+
+final class RepositoryRelay {
+    /// As restic names it.
+    let repository: String
+    private let host: String
+    private let link: HostLink
+    private let process: pid_t
+    /// Brings the child's failure.
+    private let stream: FrameStream
+    private var knownFailure: Complaint?
+
+    init(to host: String, volume: String, keyID: String, _ paths: MeshPaths) throws {
+        guard let hosts = DomainHosts.ofVolumes(paths), try HostDuty.isAlive(host, hosts) else {
+            throw Complaint(
+                "\(host), which keeps the backups, is no host that answers", fix: "see mesh hosts")
+        }
+        let request = HostMessage.repository(volume: volume, keyID: keyID)
+        let link = try Complaint.at(host) { try RepositoryRelay.open(request, at: host, paths) }
+        let listener = Sockets.listen(on: 0, address: INADDR_LOOPBACK)
+        guard listener >= 0 else {
+            throw Complaint("no port can be opened on loopback: \(errorText(errno))", fix: "see mesh check")
+        }
+        defer { close(listener) }
+        let token = try KeyFiles.random().withUnsafeBytes { Array($0).hex }
+        let (own, other) = try FrameStream.pair()
+        let child = mesh_fork()
+        if child == 0 {
+            mesh_set_parent_death_signal(SIGKILL)
+            signal(SIGCHLD, SIG_IGN)
+            signal(SIGPIPE, SIG_IGN)
+            do { while true { try RepositoryRelay.relay(listener, token, link) } } catch {
+                try? other.send(
+                    HostMessage.refused(what: Complaint(error).what, fix: Complaint(error).fix).encoded())
+            }
+            _exit(1)
+        }
+        close(other.descriptor)
+        (self.host, self.link, process, stream) = (host, link, child, own)
+        repository = "rest:http://127.0.0.1:\(Sockets.port(of: listener))/\(token)/"
+    }
+
+    /// The other host may take a moment to hear of a new order, or of a host's removal.
+    static func open(_ request: HostMessage, at host: String, _ paths: MeshPaths, tries: Int = 4) throws
+        -> HostLink
+    {
+        do {
+            let link = try HostLink(to: host, paths)
+            try link.send(request)
+            _ = try link.answer(within: HostLink.silenceSeconds)
+            return link
+        } catch {
+            guard tries > 1 else { throw error }
+            sleep(2)
+            return try open(request, at: host, paths, tries: tries - 1)
+        }
+    }
+
+    deinit {
+        if process > 0, kill(process, SIGKILL) == 0 { waitpid(process, nil, 0) }
+        close(stream.descriptor)
+    }
+
+    /// Why it has ended; nil while it works.
+    var failure: Complaint? {
+        var polled = pollfd(fd: stream.descriptor, events: Int16(POLLIN), revents: 0)
+        guard knownFailure == nil, poll(&polled, 1, 0) == 1 else { return knownFailure }
+        knownFailure = Complaint("the relay to \(host) has ended", fix: "try again")
+        if case .refused(let what, let fix)? = try? HostMessage(
+            canonical: try stream.receive(atMost: 1 << 16))
+        {
+            knownFailure = Complaint("\(host): \(what)", fix: fix)
+        }
+        return knownFailure
+    }
+
+    /// One connection, with one request.
+    private static func relay(_ listener: Int32, _ token: String, _ link: HostLink) throws {
+        let client = FrameStream(descriptor: accept(listener, nil, nil))
+        guard client.descriptor >= 0 else { return }
+        defer { close(client.descriptor) }
+        client.setTimeout(seconds: HostLink.silenceSeconds)
+        guard let head = HTTPHead.read(client.descriptor, atMost: RepositoryRequest.headBytesMaximum),
+            let request = RepositoryRequest(parsing: head.lines),
+            BLAKE2b.hash(Array(request.token.utf8)) == BLAKE2b.hash(Array(token.utf8)),
+            head.rest.count <= request.bodyBytes,
+            let rest = try? client.bytes(request.bodyBytes - head.rest.count)
+        else { return }
+        try link.send(head.lines)
+        try link.send(Array(head.rest) + rest)
+        let response = try link.answerBytes(within: 6 * HostLink.silenceSeconds)
+        // restic may send its next request before it has read this answer.
+        guard mesh_fork() == 0 else { return }
+        mesh_set_parent_death_signal(SIGKILL)
+        client.setTimeout(seconds: HostLink.workSeconds)
+        _exit(writeAll(client.descriptor, response) ? 0 : 1)
+    }
+}

@@ -1,0 +1,66 @@
+// A request of restic's REST protocol. Its reader accepts only names that a repository has. Pure.
+
+import Workloads
+
+struct RepositoryRequest: Equatable {
+    static let headBytesMaximum = 8_192
+    static let bodyBytesMaximum = 256 << 20
+    static let kinds = ["data", "index", "keys", "locks", "snapshots"]
+
+    enum Method: String {
+        case get = "GET"
+        case head = "HEAD"
+        case post = "POST"
+        case delete = "DELETE"
+    }
+
+    enum Subject: Equatable {
+        case repository
+        case list(kind: String)
+        /// Its path in the repository's folder.
+        case file(String)
+    }
+
+    let method: Method
+    /// The first part of the path.
+    let token: String
+    let subject: Subject
+    private(set) var bodyBytes = 0
+    private(set) var range: ClosedRange<Int>?
+
+    /// - Parameter head: all lines before the empty one.
+    init?(parsing head: [UInt8]) {
+        let lines = String(decoding: head, as: UTF8.self).split(whereSeparator: \.isNewline)
+        let words = lines.first?.split(separator: " ") ?? []
+        guard words.count == 3, let method = Method(rawValue: String(words[0])) else { return nil }
+        let parts = words[1].prefix { $0 != "?" }.split(separator: "/").map(String.init)
+        guard let token = parts.first, let subject = RepositoryRequest.subject(Array(parts[1...])) else {
+            return nil
+        }
+        (self.method, self.token, self.subject) = (method, token, subject)
+        for line in lines.dropFirst().map({ $0.lowercased().filter { $0 != " " } }) {
+            if line.hasPrefix("content-length:") {
+                guard let count = Int(line.dropFirst(15)),
+                    (0...RepositoryRequest.bodyBytesMaximum).contains(count)
+                else { return nil }
+                bodyBytes = count
+            } else if line.hasPrefix("range:bytes=") {
+                let ends = line.dropFirst(12).split(separator: "-", omittingEmptySubsequences: false)
+                guard ends.count == 2, let first = Int(ends[0]),
+                    let last = ends[1].isEmpty ? .max : Int(ends[1]),
+                    first <= last
+                else { return nil }
+                range = first...last
+            }
+        }
+    }
+
+    private static func subject(_ parts: [String]) -> Subject? {
+        guard let kind = parts.first else { return .repository }
+        if parts == ["config"] { return .file(kind) }
+        guard kinds.contains(kind) else { return nil }
+        if parts.count == 1 { return .list(kind: kind) }
+        guard parts.count == 2, ImageName.isDigest("sha256:" + parts[1]) else { return nil }
+        return .file(kind == "data" ? "data/\(parts[1].prefix(2))/\(parts[1])" : "\(kind)/\(parts[1])")
+    }
+}

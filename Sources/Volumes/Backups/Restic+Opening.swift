@@ -1,0 +1,166 @@
+// Finding a repository, making it once, and repairing its keys.
+//
+// Theory of operation
+//
+//   `restic init` takes no lock. Two at once leave two key files with different master keys, and one config. restic stops at
+//   the first key file that its password opens, so the order of a directory then decides whether anything can be read.
+//   Releases up to 0.2.0 made such repositories. The key file that doesn't fit is moved to `keys-aside`, after the files
+//   that were written with it (`ForeignFiles`).
+
+import Glibc
+import HostSupport
+import Workloads
+
+extension Restic {
+    /// restic itself tries no more.
+    private static let keyFilesMaximum = 20
+
+    /// Opens the repository for a backup, and makes it where the place has never had one.
+    ///
+    /// - Returns: its id.
+    func open(at place: BackupPlace) throws -> String {
+        let id = try inTurn { scratch in
+            var failure: (any Error)?
+            if try files?.read("config") != nil {
+                try refuseUnwritable()
+                return try enter(place, scratch)
+            } else if files == nil {
+                do { return try enter(place, scratch) } catch { failure = error }
+            }
+            guard !place.hadRepository else { throw place.loss(failure.map { Complaint($0).what }) }
+            try refuseUnwritable()
+            do { try make(afterSeconds: place.turnSeconds) } catch {
+                // Another host may have been quicker.
+                guard let id = try? enter(place, scratch) else { throw failure ?? error }
+                return id
+            }
+            return try enter(place, scratch)
+        }
+        try place.refuse(other: id)
+        return id
+    }
+
+    /// For a restore, which changes nothing in the repository.
+    func chooseKeyFile() throws {
+        try inTurn { scratch in command.keyHint = try keyFiles(for: command.key, scratch)?.fitting }
+    }
+
+    private func refuseUnwritable() throws {
+        guard let folder else { return }
+        var existing = folder
+        while FileStatus(existing) == nil, existing.count > 1 {
+            existing = FilePath.folder(of: existing)
+        }
+        guard access(existing, W_OK | X_OK) != 0 else { return }
+        throw Complaint(
+            "\(folder) can't be written: \(errorText(errno))",
+            fix: errno == EACCES ? "as root: install -d -o \(geteuid()) \(folder)" : "check its disk")
+    }
+
+    /// Hosts that mount one directory agree by a lock in it. At other places they take turns by their names.
+    private func make(afterSeconds wait: Int) throws {
+        guard let folder else {
+            let deadline = monotonicMilliseconds() + wait * 1_000
+            while monotonicMilliseconds() < deadline {
+                sleep(2)
+                if (try? identity(by: command)) != nil { return }
+            }
+            try command.run(["init"])
+            return
+        }
+        _ = try ToolRun.run(["mkdir", "-p", "-m", "700", "--", folder])
+        try RepositoryDirectory(path: folder).locked {
+            if FileStatus(folder + "/config") == nil { try command.run(["init"]) }
+        }
+    }
+
+    private func identity(by command: ResticCommand) throws -> String {
+        guard let id = JSON(parsing: try command.run(["cat", "config", "--no-lock"]))?["id"].text else {
+            throw Complaint("restic doesn't tell the repository's id", fix: "install restic 0.14 or later")
+        }
+        return id
+    }
+
+    /// - Returns: the repository's id.
+    private func enter(_ place: BackupPlace, _ scratch: SnapshotStore) throws -> String {
+        func repairedIdentity() throws -> String {
+            command.keyHint = try repair(at: place, scratch)
+            return try identity(by: command)
+        }
+        do { return try repairedIdentity() } catch {
+            guard try place.otherKeys().contains(where: { try addOwnKey(by: $0, at: place, scratch) }) else {
+                throw error
+            }
+            return try repairedIdentity()
+        }
+    }
+
+    // MARK: Key files
+
+    /// The key file that this key opens and that fits the config, and those that it opens in vain. Each is tried in a scratch
+    /// repository, so that no message of restic's has to be read.
+    ///
+    /// - Returns: nil where there is no choice, or none fits.
+    private func keyFiles(for key: BackupKey, _ scratch: SnapshotStore) throws -> (
+        fitting: String, unfit: [String]
+    )? {
+        guard let files, case let names = try files.keyNames().prefix(Restic.keyFilesMaximum),
+            names.count > 1,
+            let config = try files.read("config")
+        else { return nil }
+        func opens(_ chosen: [String]) throws -> Bool {
+            scratch.remove()
+            try PrivateFolder.make(scratch.folder + "/keys", in: paths)
+            try FileContent.write(config, to: scratch.folder + "/config")
+            for name in chosen {
+                try FileContent.write(
+                    try files.read("keys/" + name) ?? [], to: "\(scratch.folder)/keys/\(name)")
+            }
+            let trial = ResticCommand(repository: scratch.folder, key: key, keyHint: chosen[0])
+            return (try? identity(by: trial)) != nil
+        }
+        guard let fitting = try names.first(where: { try opens([$0]) }) else { return nil }
+        // restic passes over the key file of another password, and then finds the fitting one. A second try rules chance out.
+        return (
+            fitting,
+            try names.filter { try $0 != fitting && !opens([$0, fitting]) && !opens([$0, fitting]) }
+        )
+    }
+
+    /// - Returns: the key file that fits, where there is a choice.
+    private func repair(at place: BackupPlace, _ scratch: SnapshotStore) throws -> String? {
+        guard let files, let (fitting, unfit) = try keyFiles(for: command.key, scratch) else { return nil }
+        command.keyHint = fitting
+        // The second master key may have another password. A host that keeps backups for others never replaces a config.
+        if let folder, !unfit.isEmpty || !place.wasOpened {
+            let count = try ForeignFiles(directory: RepositoryDirectory(path: folder), command: command)
+                .setAside()
+            if count > 0 { AgentLog.write("\(folder): \(count) files of another master key are set aside") }
+        }
+        guard !unfit.isEmpty else { return fitting }
+        for name in unfit { try files.setAside(key: name) }
+        AgentLog.write(
+            "\(settings.repository): \(unfit.count) key files didn't fit, and are in keys-aside now")
+        try runBesideOthers(["check"])
+        return fitting
+    }
+
+    /// Lets this service's key open a repository that another service of the project has made.
+    ///
+    /// - Returns: false where the other key doesn't open it either, or has done this before.
+    private func addOwnKey(by other: BackupKey, at place: BackupPlace, _ scratch: SnapshotStore) throws
+        -> Bool
+    {
+        let (own, user) = (command, "mesh-\(command.key.id)")
+        defer { command = own }
+        command.key = other
+        command.keyHint = try repair(at: place, scratch)
+        guard let list = try? command.run(["key", "list", "--json", "--no-lock"]),
+            JSON(parsing: list)?.list.contains(where: { $0["userName"].text == user }) == false
+        else { return false }
+        try scratch.make()
+        try FileContent.write(Array(own.key.text.utf8), to: scratch.folder + "/key")
+        try runBesideOthers(["key", "add", "--user", user, "--new-password-file", scratch.folder + "/key"])
+        return true
+    }
+}

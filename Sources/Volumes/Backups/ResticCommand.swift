@@ -1,0 +1,63 @@
+// One run of restic, at one repository and with one key.
+
+import Glibc
+import HostSupport
+import Images
+
+struct ResticCommand {
+    /// Variables of the caller's that restic keeps: they lead to a server, and choose neither repository nor key.
+    private static let kept: Set<String> = [
+        "RESTIC_CACERT", "RESTIC_TLS_CLIENT_CERT", "RESTIC_REST_USERNAME", "RESTIC_REST_PASSWORD",
+    ]
+
+    /// As restic names it.
+    var repository: String
+    var key: BackupKey
+    var variables: [String: String] = [:]
+    /// The key file that restic is to try first.
+    var keyHint: String?
+    var relay: RepositoryRelay?
+
+    @discardableResult
+    func run(_ words: [String]) throws -> [UInt8] {
+        let run = try attempt(words)
+        guard run.hasSucceeded else { throw failure(of: run, words[0]) }
+        return run.output
+    }
+
+    /// With the ids of the images. The secrets are variables, which other users can't read.
+    ///
+    /// - Parameter only: the one folder that it may write.
+    func attempt(_ words: [String], in folder: String = "/", writingTo only: String? = nil) throws -> ToolRun
+    {
+        let own = ["RESTIC_REPOSITORY": repository, "RESTIC_PASSWORD": key.text, "TZ": "UTC"]
+        let variables = variables.merging(own) { $1 }
+        let foreign = ProcessEnvironment.environment().keys.filter {
+            $0.hasPrefix("RESTIC_") && variables[$0] == nil && !ResticCommand.kept.contains($0)
+        }
+        let former = variables.keys.map { name in (name, getenv(name).map { String(cString: $0) }) }
+        for (name, value) in variables { setenv(name, value, 1) }
+        defer { for (name, value) in former { _ = value.map { setenv(name, $0, 1) } ?? unsetenv(name) } }
+        let confinement = only.map { ["--no-devices", "--only", $0] } ?? []
+        let options = ["--no-cache", "--quiet"] + (keyHint.map { ["--key-hint", $0] } ?? [])
+        let start = ["env", "-C", folder] + foreign.map { "--unset=" + $0 } + ["restic"]
+        return try InsideRun.run(confinement + start + options + words, hasStalled: { relay?.failure != nil })
+    }
+
+    func failure(of run: ToolRun, _ verb: String) -> Complaint {
+        relay?.failure
+            ?? Complaint(
+                "restic \(verb): \(ResticCommand.cause(in: run.complaints))",
+                fix:
+                    "check the place; older backups there need their own key, as password: or RESTIC_PASSWORD"
+            )
+    }
+
+    /// The line to show. A stack trace may follow it, in which each function has an indented line with its file.
+    static func cause(in complaints: String) -> String {
+        let lines = complaints.split(separator: "\n")
+        if let fatal = lines.first(where: { $0.hasPrefix("Fatal: ") }) { return String(fatal.dropFirst(7)) }
+        let trace = lines.firstIndex { $0.hasPrefix("\t") }.map { max(1, $0 - 1) }
+        return ImageTrouble.lastWords(lines.prefix(trace ?? lines.count).joined(separator: "\n"))
+    }
+}

@@ -1,0 +1,175 @@
+// `backup:`: a service's volumes go into a repository of restic, from one snapshot. Once a week the newest backup is restored
+// beside them, and the service is started on it (`BackupTrial`).
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Placement
+import Primitives
+import Workloads
+
+package struct ScheduledBackup {
+    static let trialSeconds = 7 * 86_400
+
+    private let group: VolumeGroup
+    private let settings: BackupSettings
+    /// Those that lie here.
+    let volumes: [String]
+    private let paths: MeshPaths
+
+    /// Nil where the service asks for none, or has no data here.
+    package init?(_ group: VolumeGroup, _ paths: MeshPaths) {
+        volumes = group.volumes.filter {
+            FileStatus(KeptVolume($0, in: paths).folder, followsLink: false) != nil
+        }
+        guard !volumes.isEmpty, let settings = group.backups.first else { return nil }
+        (self.group, self.settings, self.paths) = (group, settings, paths)
+    }
+
+    private var state: VolumeRecord.Backups {
+        (VolumeRecords(paths: paths).record(of: volumes[0])?.backups ?? .init()).counting(for: settings)
+    }
+
+    /// Of its job. Another name is tried at once: after a change of the settings, or once the key or the target has come.
+    package var name: String {
+        var hasher = Hasher()
+        hasher.combine(group.backups)
+        hasher.combine(BackupKey.held(settings, of: volumes[0], paths) != nil)
+        if let host = settings.host, let hosts = DomainHosts.ofVolumes(paths) {
+            hasher.combine(try? HostDuty.isAlive(host, hosts))
+        }
+        return "the backup of \(group.title) (\(UInt16(truncatingIfNeeded: hasher.finalize())))"
+    }
+
+    /// A repository of an earlier release is opened at once, which repairs it and records its id.
+    package var isDue: Bool { isOwed || state.repository.isEmpty }
+
+    /// The first one is owed at once, so that a wrong place or password is seen early.
+    private var isOwed: Bool {
+        let last = state
+        if last.time == 0 || !last.trouble.isEmpty && (!last.isMade || last.repository.isEmpty) {
+            return true
+        }
+        return group.backups.contains { settings in
+            var schedule = settings.schedule
+            if !schedule.isSet { try? schedule.read("@daily") }
+            return schedule.isDue(
+                since: WallTime(seconds: Int64(max(last.time, last.foundTime))), at: KeyFiles.now()
+            ) { _, moment in
+                var (time, parts) = (time_t(moment), tm())
+                localtime_r(&time, &parts)
+                return Int64(parts.tm_gmtoff)
+            }
+        }
+    }
+
+    /// Notes the outcome in the volumes' records.
+    ///
+    /// - Parameters:
+    ///   - isForced: also where another process has just made one.
+    ///   - acceptsNewRepository: the former repository of the place may be gone.
+    package func run(isForced: Bool, acceptsNewRepository: Bool = false) throws {
+        let store = try SnapshotStore(.backup, of: volumes, in: paths)
+        guard isForced || isDue else { return }
+        store.remove()
+        defer { store.remove() }
+        var isMade = false
+        do {
+            let (place, isWanted) = (try BackupPlace(settings, of: group, paths), isForced || isOwed)
+            if acceptsNewRepository { try place.forget() }
+            let restic = try Restic(
+                settings, key: try BackupKey.needed(for: group, paths), for: volumes[0], paths)
+            let id = try restic.open(at: place)
+            // The backup that an earlier release has on record may be among the files that a repair has set aside.
+            let isMissing = try !isWanted && restic.newest(of: volumes[0]) == nil
+            try note { $0.repository = id }
+            if isWanted || isMissing { isMade = try backUp(restic, by: store, isForced: isForced) }
+            if isMade {
+                // Older backups stay while the newest one fails its trial.
+                try tryIfDue(restic, in: store)
+                try restic.forgetOlder(volumes, keeping: group.backups.map(\.keep).max() ?? settings.keep)
+            }
+            try note { $0.trouble = "" }
+        } catch {
+            try? note { ($0.trouble, $0.isMade) = (String(Complaint(error).description.prefix(500)), isMade) }
+            throw error
+        }
+    }
+
+    /// - Returns: false where it has found backups, and made none.
+    private func backUp(_ restic: Restic, by store: SnapshotStore, isForced: Bool) throws -> Bool {
+        for volume in volumes { try KeptVolume(volume, in: paths).refuseBrokenLink() }
+        // A service that was applied anew after a loss must not bury the backup that is about to be restored.
+        if !isForced, state.time == 0, let found = try restic.newest(of: volumes[0]) {
+            try note {
+                ($0.time, $0.foundTime) = (UInt64(max(1, found.seconds)), UInt64(WallClock.now()))
+            }
+            return false
+        }
+        // A database that is still setting itself up wouldn't start from it.
+        if !isForced, state.time == 0 { BackupTrial.awaitOriginals(of: group, paths) }
+        for member in group.members { try runBefore(of: member.spec) }
+        guard let snapshot = try Snapshot(of: volumes, in: store, tries: 10, paths) else {
+            throw Snapshot.tooBusy
+        }
+        try restic.backUp(volumes, in: try SnapshotUnpacking.unpack(store.folder))
+        try note { $0.time = UInt64(clamping: snapshot.time.seconds) }
+        return true
+    }
+
+    /// In the snapshot's place, which has shown that there is room.
+    private func tryIfDue(_ restic: Restic, in store: SnapshotStore) throws {
+        let trials = BackupTrial.all(of: group, paths)
+        let last = trials.isEmpty ? state.trialTime : state.startTime
+        // An hour early, or a daily backup would put it off by a day.
+        guard WallClock.now() + 3_600 - Int(last) >= ScheduledBackup.trialSeconds else { return }
+        guard let backup = try restic.newest(of: volumes[0]) else {
+            throw Complaint("the repository doesn't list the new backup", fix: "look at it with restic")
+        }
+        let tree = try restic.restore(backup, into: store)
+        try note { $0.trialTime = UInt64(WallClock.now()) }
+        for trial in trials { try trial.run(on: tree) }
+        if !trials.isEmpty { try note { $0.startTime = UInt64(WallClock.now()) } }
+    }
+
+    private func runBefore(of owner: WorkloadSpec) throws {
+        guard let before = owner.place.data.backup?.before, !before.isEmpty,
+            !VolumeWriters(of: owner.volumes, in: paths).launches.isEmpty
+        else { return }
+        let places = ["--runtime-dir", paths.runtime, "--state-dir", paths.state]
+        let run = try ToolRun.run(
+            [try ProgramSearch.installed(), "exec"] + places + [
+                owner.workload.description, "sh", "-c", before,
+            ])
+        guard run.hasSucceeded else {
+            throw Complaint(
+                "its before: has failed: \(ImageTrouble.lastWords(run.complaints))",
+                fix: "try it by mesh exec")
+        }
+    }
+
+    private func note(_ change: (inout VolumeRecord.Backups) -> Void) throws {
+        for volume in volumes {
+            try VolumeRecords(paths: paths).update(volume) {
+                $0.backups = $0.backups.counting(for: settings)
+                change(&$0.backups)
+            }
+        }
+    }
+}
+
+extension VolumeRecord.Backups {
+    /// Backups in another place, or under another key, don't count.
+    func counting(for settings: BackupSettings) -> VolumeRecord.Backups {
+        var fresh = VolumeRecord.Backups()
+        fresh.place = VolumeRecords.key(of: [settings.repository, BackupKey.id(of: settings)])
+        return place == fresh.place ? self : fresh
+    }
+}
+
+extension VolumeGroup {
+    /// The settings of all members that ask for backups. The first names the place and the key for the volumes of all.
+    package var backups: [BackupSettings] { members.compactMap(\.spec.place.data.backup) }
+}

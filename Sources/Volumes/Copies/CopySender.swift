@@ -1,0 +1,152 @@
+// A home's part: takes a snapshot of a service's volumes, and sends other hosts the blocks that they lack.
+
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package struct CopySender {
+    private let group: VolumeGroup
+    private let paths: MeshPaths
+    private let snapshot: Snapshot
+    private let encoded: [UInt8]
+    private let index: SnapshotIndex
+    private var record: VolumeRecord
+
+    /// Databases don't read the files of another kind of processor.
+    package static var processor: String {
+        var name = utsname()
+        uname(&name)
+        return withUnsafeBytes(of: name.machine) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
+    }
+
+    /// Takes the snapshot.
+    package init(_ group: VolumeGroup, tries: Int, _ paths: MeshPaths) throws {
+        let volumes = group.volumes.filter { FileStatus(KeptVolume($0, in: paths).folder) != nil }
+        guard !volumes.isEmpty else {
+            throw Complaint("it has no data of \(group.title)", fix: "start the service first")
+        }
+        let store = try SnapshotStore(.own, of: group.volumes, in: paths)
+        guard let snapshot = try Snapshot(of: volumes, in: store, tries: tries, paths) else {
+            throw Snapshot.tooBusy
+        }
+        (self.group, self.paths, self.snapshot) = (group, paths, snapshot)
+        encoded = try FileContent.read(store.folder + "/index", atMost: HostMessage.bytesMaximum)
+        index = try SnapshotIndex(canonical: encoded)
+        let known = volumes.compactMap { VolumeRecords(paths: paths).record(of: $0)?.epoch }
+        record = VolumeRecord(volumes: volumes, epoch: max(group.epoch, known.max() ?? 0))
+        (record.source, record.workloads) = (group.home, group.workloads)
+        record.backups = VolumeRecords(paths: paths).record(of: volumes[0])?.backups.forNextHome ?? .init()
+        (record.time, record.bytes) = (UInt64(clamping: snapshot.time.milliseconds), UInt64(index.bytes))
+    }
+
+    package func answer(_ hosts: [String]) -> HostMessage {
+        .renewed(hosts: hosts, time: record.time, pauseMilliseconds: UInt64(snapshot.pauseMilliseconds))
+    }
+
+    package func send(over link: HostLink) throws {
+        guard link.peer.mayRun(group.workloads) else {
+            throw Complaint("it wasn't invited to run \(group.title)", fix: "see mesh invite --may-run")
+        }
+        var record = record
+        record.sourceClock = VolumeRecords.clock
+        let offer = HostMessage.offer(
+            record, digest: BLAKE2b.hash(encoded), processor: CopySender.processor)
+        guard try link.ask(offer) == .more else { return }
+        try link.send(encoded)
+        guard case .blocks(let files) = try link.answer() else { throw HostMessage.unexpected }
+        for numbers in files {
+            guard let node = index.nodes[numbers[0]], node.isFile,
+                numbers.dropFirst().allSatisfy({ $0 < node.blocks })
+            else { throw HostMessage.unexpected }
+            let file = try CopiedFile(SnapshotStore.file(numbers[0], in: snapshot.store.folder), O_RDONLY)
+            for block in numbers.dropFirst().map({ Int($0) }) {
+                try link.send(try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes))
+            }
+        }
+        guard try link.answer() == .done else { throw HostMessage.unexpected }
+    }
+
+    // MARK: Copies
+
+    /// Renews as many copies as the service is to have, and notes in its volumes' records why any are missing.
+    package static func renew(
+        _ group: VolumeGroup, among hosts: [DomainHosts.Host], tries: Int, _ paths: MeshPaths
+    )
+        throws -> HostMessage
+    {
+        do {
+            let answer = try spread(group, hosts, tries, paths)
+            note("", group, paths)
+            return answer
+        } catch {
+            note(Complaint(error).description, group, paths)
+            throw error
+        }
+    }
+
+    private static func spread(
+        _ group: VolumeGroup, _ hosts: [DomainHosts.Host], _ tries: Int, _ paths: MeshPaths
+    ) throws -> HostMessage {
+        var sender: CopySender?
+        var served: [String] = []
+        var failures: [Complaint] = []
+        for host in group.candidates(among: hosts) where served.count + 1 < group.copies {
+            let current = try sender ?? CopySender(group, tries: tries, paths)
+            sender = current
+            do {
+                try Complaint.at(host) { try current.send(over: try HostLink(to: host, paths)) }
+                served.append(host)
+            } catch { failures.append(error) }
+        }
+        guard let sender, served.count + 1 >= group.copies else {
+            let lack = "\(served.count + 1) of \(group.copies) copies are up to date: "
+            let reasons = failures.map(\.what).joined(separator: "; ")
+            throw Complaint(
+                lack + (reasons.isEmpty ? "no further host that answers may have one" : reasons),
+                fix: failures.first?.fix ?? "see mesh hosts, and the service's hosts:")
+        }
+        dropSurplus(group, besides: served, hosts, paths)
+        return sender.answer(served)
+    }
+
+    /// A recent copy may be the beginning of a move, and stays for now.
+    package static func surplus(_ group: VolumeGroup, besides served: [String], _ hosts: [DomainHosts.Host])
+        -> [String]
+    {
+        let limit = UInt64(max(0, WallClock.now() - 600)) * 1_000
+        return hosts.filter { host in
+            host.isAlive && !served.contains(host.hostStatus.host)
+                && host.hostStatus.details.copies(of: group.volumes).contains { $0.time < limit }
+        }.map(\.hostStatus.host)
+    }
+
+    package static func dropSurplus(
+        _ group: VolumeGroup, besides served: [String], _ hosts: [DomainHosts.Host], _ paths: MeshPaths
+    ) {
+        for host in surplus(group, besides: served, hosts) {
+            guard let link = try? HostLink(to: host, paths) else { continue }
+            for volume in group.volumes { _ = try? link.ask(.drop(volume: volume)) }
+        }
+    }
+
+    static func note(_ trouble: String, _ group: VolumeGroup, _ paths: MeshPaths) {
+        let records = VolumeRecords(paths: paths)
+        let text = String(trouble.prefix(500))
+        for volume in group.volumes where records.record(of: volume) != nil {
+            try? records.update(volume) { $0.trouble = text }
+        }
+    }
+
+    // MARK: Moves
+
+    /// The file by which a former home knows that another host has all that it had.
+    package static func receipt(_ group: VolumeGroup, _ paths: MeshPaths) -> String {
+        SnapshotStore.folder(.own, of: group.volumes, in: paths) + "/moved"
+    }
+
+    package func receipt(from host: String) -> [UInt8] { BLAKE2b.hash(encoded) + Array(host.utf8) }
+}

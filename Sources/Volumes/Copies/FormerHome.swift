@@ -1,0 +1,93 @@
+// Volumes whose service has gone on elsewhere. They are removed only where the new home has got every byte by a move; all
+// others are kept aside under another name, since they may hold writes that no copy has.
+
+import Glibc
+import HostClient
+import HostSupport
+import Images
+import Placement
+import Workloads
+
+package enum FormerHome {
+    /// This host's volumes of an earlier epoch.
+    private static func older(_ group: VolumeGroup, _ paths: MeshPaths) -> [KeptVolume] {
+        let records = VolumeRecords(paths: paths)
+        return group.volumes.filter { records.record(of: $0).map { $0.epoch < group.epoch } ?? false }
+            .map { KeptVolume($0, in: paths) }
+    }
+
+    /// Whether this host has such volumes, and the new home has taken over.
+    package static func isSuperseded(_ group: VolumeGroup, _ hosts: [DomainHosts.Host], _ paths: MeshPaths)
+        -> Bool
+    {
+        let volumes = older(group, paths).map(\.title)
+        guard !volumes.isEmpty, VolumeWriters(of: volumes, in: paths).launches.isEmpty,
+            let home = hosts.first(where: { $0.hostStatus.host == group.home && $0.isAlive })?.hostStatus,
+            volumes.allSatisfy({ (home.details.record(of: $0)?.epoch ?? 0) >= group.epoch })
+        else { return false }
+        // After a move they are the second copy, until there is a newer one.
+        return group.copies == 1 || FileStatus(CopySender.receipt(group, paths)) == nil
+            || hosts.contains {
+                $0.hostStatus.details.copies(of: volumes).contains { $0.epoch >= group.epoch }
+            }
+    }
+
+    package static func retire(_ group: VolumeGroup, _ paths: MeshPaths) throws {
+        let receipt = try? FileContent.read(CopySender.receipt(group, paths), atMost: 1_024)
+        let isMoved =
+            receipt != nil && receipt == (try? CopySender(group, tries: 1, paths))?.receipt(from: group.home)
+        let store = try SnapshotStore(.own, of: group.volumes, in: paths)
+        // The service may be moving back here meanwhile, which takes the same lock.
+        for volume in older(group, paths) {
+            try volume.refuseMounted()
+            guard isMoved, FileStatus(volume.folder, followsLink: false)?.isLink == false else {
+                try volume.setAside(paths)
+                continue
+            }
+            // Under another name first: half a volume must never look like a whole one.
+            let run = try InsideRun.run([
+                "mv", "-T", "--", volume.folder, "\(store.folder)/\(volume.name).moved",
+            ])
+            if run.hasSucceeded { VolumeRecords(paths: paths).forget(volume.title) }
+        }
+        store.remove()
+    }
+}
+
+extension KeptVolume {
+    /// - Parameter title: `NAMESPACE/NAME`.
+    package init(_ title: String, in paths: MeshPaths) {
+        let namespace = String(title.prefix { $0 != "/" })
+        let name = String(title.dropFirst(namespace.count + 1))
+        self.init(namespace: namespace, name: name, folder: paths.volumeFolder(name, of: namespace))
+    }
+
+    /// Makes the folder of its name in `tree` the volume, and keeps a former one aside.
+    func take(from tree: String, _ paths: MeshPaths) throws {
+        let home = FilePath.folder(of: folder)
+        try PrivateFolder.make(home, in: paths)
+        try setAside(paths)
+        let run = try InsideRun.run(["mv", "-T", "--", "\(tree)/\(name)", folder])
+        guard run.hasSucceeded else {
+            throw Complaint(
+                "\(title) can't be made: \(ImageTrouble.lastWords(run.complaints))",
+                fix: "check the room on the disk")
+        }
+        for changed in [home, paths.volumesFolder] { try DiskRoom.syncOne(changed) }
+    }
+
+    /// A free path such as `data@a-20261224-120300`, which no workload can mount.
+    func placeAside(_ paths: MeshPaths) -> String {
+        let time = WallClock.rfc3339(WallClock.now()).filter(\.isNumber)
+        var place = "\(folder)@\(ImageHost.ownName(paths) ?? "here")-\(time.prefix(8))-\(time.dropFirst(8))"
+        while FileStatus(place, followsLink: false) != nil { place += "+" }
+        return place
+    }
+
+    func setAside(_ paths: MeshPaths) throws {
+        if FileStatus(folder, followsLink: false) != nil, case let place = placeAside(paths) {
+            guard rename(folder, place) == 0 else { throw DiskRoom.failure(place) }
+        }
+        VolumeRecords(paths: paths).forget(title)
+    }
+}

@@ -1,0 +1,153 @@
+// `mesh volume move` and `mesh volume copy`.
+//
+// Theory of operation
+//
+//   A move copies while the service runs, stops it, sends the rest, and has the other host turn its copy into the volume.
+//   Only then does an order name the new home. Whatever fails before that, the service goes on where it was.
+
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import Workloads
+
+package struct GroupMove {
+    private let group: VolumeGroup
+    private let host: String
+    private let hosts: DomainHosts
+
+    package init(_ group: VolumeGroup, to host: String, _ hosts: DomainHosts) throws {
+        (self.group, self.host, self.hosts) = (group, host, hosts)
+        guard group.members.allSatisfy({ hosts.mayOperate($0.spec.workload) }) else {
+            throw Complaint(
+                "this host has no operator's key for \(group.title)",
+                fix: OperatingHosts.advice(hosts.runner.paths, or: "mesh trust operator-key"))
+        }
+        guard
+            let home = try hosts.all().first(where: { $0.hostStatus.host == group.home && $0.isAlive })?
+                .hostStatus
+        else {
+            throw Complaint(
+                "the data of \(group.title) is on \(group.home), which doesn't answer",
+                fix: "mesh ps says how it can start without that host")
+        }
+        guard home.details.copiesVolumes else {
+            throw Complaint("the release of mesh on \(group.home) doesn't move volumes", fix: "upgrade it")
+        }
+    }
+
+    /// - Returns: what has become of the service.
+    package func carryOut() throws -> String {
+        let (volume, paths) = (group.volumes[0], hosts.runner.paths)
+        let target = try Complaint.at(host) { try HostLink(to: host, paths) }
+        try Complaint.at(host) { try target.ask(.prepare(volume: volume)) }
+        let source = try Complaint.at(group.home) { try HostLink(to: group.home, paths) }
+        StandardError.write(
+            Table.visible("mesh: the data of \(group.title) is being copied to \(host)") + "\n")
+        // Each pass leaves less for the time in which the service is away.
+        for _ in 0..<4 {
+            let begin = monotonicMilliseconds()
+            _ = try send(by: source, isLast: false)
+            if monotonicMilliseconds() - begin < 1_000 { break }
+        }
+        let begin = monotonicMilliseconds()
+        try handOver(source, target)
+        for member in group.members where !member.isStopped {
+            if case .failed(let why, _) = try hosts.waitUntilPlaced(member.spec.workload) {
+                throw Complaint(
+                    "\(member.spec.workload) has its data on \(host), and doesn't run there: \(why)",
+                    fix:
+                        "see mesh why \(member.spec.workload), or go back: mesh volume move \(volume) \(group.home)"
+                )
+            }
+        }
+        let away = Amount.span(milliseconds: monotonicMilliseconds() - begin)
+        return "has moved to \(host) with its data"
+            + (group.members.allSatisfy(\.isStopped) ? "" : ", and was away for \(away)")
+    }
+
+    private func send(by source: HostLink, isLast: Bool) throws -> UInt64 {
+        do {
+            let answer = try source.ask(.renew(volume: group.volumes[0], to: host, isLast: isLast))
+            guard case .renewed(_, let time, _) = answer else { throw HostMessage.unexpected }
+            return time
+        } catch {
+            throw Complaint(
+                "\(group.title) stays on \(group.home): \(Complaint(error).what)", fix: Complaint(error).fix)
+        }
+    }
+
+    /// The orders as they are now, unless somebody has given the service another home or other volumes meanwhile.
+    private func current() throws -> VolumeGroup {
+        let now = try hosts.group(withVolume: group.volumes[0])
+        guard now.home == group.home, now.volumes == group.volumes else {
+            throw Complaint(
+                "\(group.title) was changed during its move", fix: "see mesh ps --wide, and try again")
+        }
+        return now
+    }
+
+    private func handOver(_ source: HostLink, _ target: HostLink) throws {
+        let group = try current()
+        let stop = try MoveStop(group, hosts)
+        try Complaint.at(group.home) {
+            try source.ask(.hold(volume: group.volumes[0], orders: stop.resumptions))
+        }
+        // Ctrl-C could leave the service stopped.
+        let handlers = [SIGINT, SIGHUP, SIGTERM].map { ($0, signal($0, SIG_IGN)) }
+        defer { for (number, handler) in handlers { signal(number, handler) } }
+        do {
+            try stop.stop(hosts)
+            let patience = group.members.map { Int($0.spec.patience.milliseconds) }.max() ?? 0
+            let deadline = monotonicMilliseconds() + patience + 30_000
+            while !group.claims(on: try HostDuty.hostStatus(of: group.home, hosts)).isEmpty {
+                guard try HostDuty.isAlive(group.home, hosts) else {
+                    throw Complaint(
+                        "\(group.title) stays on \(group.home): it doesn't answer", fix: "see mesh hosts")
+                }
+                guard monotonicMilliseconds() < deadline else {
+                    throw Complaint("\(group.title) doesn't end on \(group.home)", fix: "see mesh ps --wide")
+                }
+                usleep(10_000)
+            }
+            let time = try send(by: source, isLast: true)
+            try Complaint.at(host) { try target.ask(.adopt(volume: group.volumes[0], time: time)) }
+        } catch {
+            MoveStop.resume(by: stop.resumptions, hosts)
+            throw error
+        }
+        guard try current().members.allSatisfy(\.isStopped) else {
+            throw Complaint("\(group.title) was started on \(group.home) during its move", fix: "try again")
+        }
+        try group.rehome(on: host, hosts)
+    }
+
+    /// For `mesh hosts drain`: moves each service with volumes to the best host that takes it.
+    ///
+    /// - Returns: why any has stayed, or doesn't run at its new home.
+    static func empty(_ host: String, _ hosts: DomainHosts) throws -> [String] {
+        var failures: [String] = []
+        for group in try hosts.groups() where hosts.scope == .domain && group.home == host {
+            let all = try hosts.all()
+            let open = group.candidates(among: all).filter { name in
+                all.contains { $0.hostStatus.host == name && $0.hostStatus.duty == .open }
+            }
+            // A budget that lets no instance be missing holds for this, too.
+            guard
+                !group.members.contains(where: { !$0.isStopped && $0.spec.place.budget?.spared(of: 1) == 0 })
+            else { continue }
+            var reasons = open.isEmpty ? ["mesh: no other host that answers may have \(group.title)"] : []
+            for target in open
+            where try hosts.groups().contains(where: { $0.home == host && $0.volumes == group.volumes }) {
+                do {
+                    let outcome = try GroupMove(group, to: target, hosts).carryOut()
+                    StandardError.write(Table.visible("mesh: \(group.title) \(outcome)") + "\n")
+                    reasons = []
+                } catch { reasons.append("mesh: \(Complaint(error))") }
+            }
+            failures += reasons
+        }
+        return failures
+    }
+}

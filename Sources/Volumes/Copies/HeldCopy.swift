@@ -1,0 +1,226 @@
+// This host's copy of another host's volumes. It is whole at every moment, as the older snapshot or as the newer one.
+//
+// Theory of operation
+//
+//   Files that the older snapshot lacks are written where they belong, and a transfer that broke off goes on with them.
+//   Changed blocks of all other files go into a journal. Once everything is on the disk, the new index is put beside the old
+//   one as `next`; from then on the journal is replayed, after a crash too, and `next` takes the old index's place.
+
+import CLinuxShims
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+package struct HeldCopy {
+    private let store: SnapshotStore
+    private let volumes: [String]
+    private let paths: MeshPaths
+
+    private var indexFile: String { store.folder + "/index" }
+    private var nextFile: String { store.folder + "/next" }
+    private var journalFile: String { store.folder + "/journal" }
+
+    /// Waits until no other process uses it.
+    package init(of volumes: [String], _ paths: MeshPaths) throws {
+        (self.volumes, self.paths) = (volumes, paths)
+        store = try SnapshotStore(.copy, of: volumes, in: paths)
+    }
+
+    /// Whether it is the snapshot whose index has this hash.
+    package func has(_ digest: [UInt8]) throws -> Bool {
+        try replay()
+        return (try? FileContent.read(indexFile, atMost: HostMessage.bytesMaximum)).map { BLAKE2b.hash($0) }
+            == digest
+    }
+
+    // MARK: Updating
+
+    /// - Parameters:
+    ///   - encoded: the newer index.
+    ///   - request: asks for blocks, as `HostMessage.blocks` lists them.
+    ///   - next: the next one of those blocks.
+    package func update(to encoded: [UInt8], request: ([[UInt64]]) throws -> Void, next: () throws -> [UInt8])
+        throws
+    {
+        let new = try SnapshotIndex(canonical: encoded)
+        let names = volumes.map { String($0.split(separator: "/").last ?? "") }
+        guard new.volumes.sorted() == names.sorted() else { throw HostMessage.unexpected }
+        try replay()
+        try store.make()
+        let old = (try? SnapshotStore.index(indexFile)) ?? SnapshotIndex()
+        SnapshotStore.sweep(store.folder) { old.nodes[$0]?.isFile == true || new.nodes[$0]?.isFile == true }
+        defer { if FileStatus(nextFile) == nil { unlink(journalFile) } }
+        var wanted: [(id: UInt64, blocks: [Int], isNew: Bool)] = []
+        for id in new.nodes.keys.sorted() {
+            guard let node = new.nodes[id], node.isFile else { continue }
+            let isNew = old.nodes[id]?.isFile != true
+            let blocks = new.changedBlocks(of: id, since: isNew ? try begin(id, node) : old)
+            if isNew || !blocks.isEmpty { wanted.append((id, blocks, isNew)) }
+        }
+        // A journal's block may need room once more in its file.
+        let bytes = wanted.reduce(encoded.count) { sum, file in
+            sum + min(file.blocks.count * SnapshotIndex.blockBytes, new.nodes[file.id]?.size ?? 0)
+                * (file.isNew ? 1 : 2)
+        }
+        try DiskRoom.need(bytes, at: store.folder)
+        try request(wanted.map { [$0.id] + $0.blocks.map { UInt64($0) } })
+        // The new files are worth keeping after a cut, but not on a disk that has filled up meanwhile.
+        defer {
+            if FileStatus(nextFile) == nil, (try? DiskRoom.need(1, at: store.folder)) == nil {
+                let whole = (try? SnapshotStore.index(indexFile)) ?? old
+                SnapshotStore.sweep(store.folder) { whole.nodes[$0]?.isFile == true }
+            }
+        }
+        let journal = try CopiedFile(journalFile, O_WRONLY | O_CREAT | O_TRUNC)
+        var end = 0
+        for (id, blocks, isNew) in wanted {
+            guard let node = new.nodes[id] else { continue }
+            let file = isNew ? try CopiedFile(SnapshotStore.file(id, in: store.folder), O_WRONLY) : journal
+            for block in blocks {
+                let content = try next()
+                guard content.count == node.length(of: block),
+                    content.withUnsafeBytes(SnapshotIndex.hash)[...] == node.hash(of: block)
+                else {
+                    throw Complaint(
+                        "a block doesn't match its hash", fix: "check the disk of the volume's host")
+                }
+                try file.write(content, at: isNew ? block * SnapshotIndex.blockBytes : end)
+                if !isNew { end += content.count }
+            }
+        }
+        // The replay must not run out of room with half of the blocks in place.
+        for (id, blocks, isNew) in wanted where !isNew {
+            let file = try? CopiedFile(SnapshotStore.file(id, in: store.folder), O_WRONLY)
+            for block in blocks {
+                try file?.reserve(new.nodes[id]?.length(of: block) ?? 0, at: block * SnapshotIndex.blockBytes)
+            }
+        }
+        try sync(wanted.filter(\.isNew).map(\.id), and: [journalFile, store.folder + "/files"])
+        try KeyFiles.replace(nextFile, encoded)
+        try replay()
+    }
+
+    /// Writes the record of the snapshot that it now is.
+    package func publish(_ record: VolumeRecord) throws {
+        try HeldLog(of: volumes, paths).begin(after: record, in: store.folder)
+    }
+
+    /// Makes a new file, or keeps what an earlier transfer has brought of it.
+    ///
+    /// - Returns: an index with that file as it is now.
+    private func begin(_ id: UInt64, _ wanted: SnapshotIndex.Node) throws -> SnapshotIndex {
+        let path = SnapshotStore.file(id, in: store.folder)
+        var node = wanted
+        node.size = (FileStatus(path)?.size ?? 0) > 0 ? wanted.size : 0
+        let file = try CopiedFile(path, O_RDWR | O_CREAT)
+        if node.size > 0 { try file.resize(node.size) }
+        node.content = try (0..<node.blocks).flatMap { block in
+            try file.read(node.length(of: block), at: block * SnapshotIndex.blockBytes).withUnsafeBytes(
+                SnapshotIndex.hash)
+        }
+        var index = SnapshotIndex()
+        index.nodes[id] = node
+        return index
+    }
+
+    /// Finishes an update that is on the disk. It may be done again at any point.
+    private func replay() throws {
+        guard FileStatus(nextFile) != nil else { return }
+        let new = try SnapshotStore.index(nextFile)
+        let old = (try? SnapshotStore.index(indexFile)) ?? SnapshotIndex()
+        let journal = try CopiedFile(journalFile, O_RDONLY)
+        var (offset, changed) = (0, [UInt64]())
+        for id in new.nodes.keys.sorted() {
+            guard let node = new.nodes[id], node.isFile else { continue }
+            let former = old.nodes[id].flatMap { $0.isFile ? $0 : nil }
+            let blocks = former == nil ? [] : new.changedBlocks(of: id, since: old)
+            guard !blocks.isEmpty || former?.size != node.size else { continue }
+            let path = SnapshotStore.file(id, in: store.folder)
+            guard !blocks.isEmpty || former != nil || FileStatus(path)?.size != node.size else { continue }
+            let file = try CopiedFile(path, O_WRONLY)
+            try file.resize(node.size)
+            for block in blocks {
+                let length = node.length(of: block)
+                try file.write(try journal.read(length, at: offset), at: block * SnapshotIndex.blockBytes)
+                offset += length
+            }
+            changed.append(id)
+        }
+        try sync(changed, and: [])
+        guard Durable.rename(nextFile, to: indexFile) else { throw DiskRoom.failure(indexFile) }
+        unlink(journalFile)
+        SnapshotStore.sweep(store.folder) { new.nodes[$0]?.isFile == true }
+    }
+
+    private func sync(_ files: [UInt64], and others: [String]) throws {
+        guard files.count <= 256 else { return try DiskRoom.sync(store.folder) }
+        for path in files.map({ SnapshotStore.file($0, in: store.folder) }) + others {
+            try DiskRoom.syncOne(path)
+        }
+    }
+
+    // MARK: Ending
+
+    /// Makes volumes of it. A volume that lies here under the same name is kept aside.
+    ///
+    /// - Parameter wanted: those of its volumes that are needed.
+    package func adopt(_ record: VolumeRecord, only wanted: [String]) throws {
+        let kept = wanted.filter(volumes.contains).map { KeptVolume($0, in: paths) }
+        guard VolumeWriters(of: wanted, in: paths).launches.isEmpty else {
+            throw Complaint("a program here uses \(wanted.joined(separator: ", "))", fix: "stop it first")
+        }
+        for volume in kept { try volume.refuseMounted() }
+        try replay()
+        // The volume will share its files, which no later update may touch. A try that broke off has left it there.
+        let taken = try SnapshotStore(.taken, of: volumes, in: paths)
+        if FileStatus(indexFile) != nil {
+            taken.remove()
+            guard rename(store.folder, taken.folder) == 0 else { throw DiskRoom.failure(taken.folder) }
+        }
+        try HeldLog(of: volumes, paths).merge(into: taken.folder)
+        let tree = try SnapshotUnpacking.unpack(taken.folder)
+        let records = VolumeRecords(paths: paths)
+        for volume in kept { try volume.take(from: tree, paths) }
+        records.remove(record)
+        for volume in kept {
+            var own = VolumeRecord(volumes: [volume.title], epoch: record.epoch)
+            own.backups = record.backups
+            try records.write(own)
+        }
+        taken.remove()
+    }
+
+    package func remove(_ record: VolumeRecord) throws {
+        try HeldLog(of: volumes, paths).remove()
+        VolumeRecords(paths: paths).remove(record)
+        store.remove()
+        try SnapshotStore(.taken, of: volumes, in: paths).remove()
+    }
+
+    /// The folders of first copies and moves that broke off, and that nobody has gone on with for an hour.
+    package static func abandoned(
+        besides copies: [VolumeRecord], _ paths: MeshPaths, at now: Int = WallClock.now()
+    )
+        -> [String]
+    {
+        let known = copies.map { SnapshotStore.folder(.copy, of: $0.volumes, in: paths) }
+        return entries(of: paths.snapshotsFolder).filter { $0.hasPrefix("copy-") && !$0.hasSuffix(".lock") }
+            .map { "\(paths.snapshotsFolder)/\($0)" }
+            .filter { !known.contains($0) && FileStatus($0).map { $0.modified < now - 3_600 } == true }
+    }
+
+    /// Passes over one that a transfer is using.
+    package static func remove(abandoned folders: [String]) {
+        for folder in folders {
+            let lock = open(folder + ".lock", O_RDWR | O_CLOEXEC)
+            guard lock >= 0 else { continue }
+            if flock(lock, LOCK_EX | LOCK_NB) == 0 { _ = try? InsideRun.run(["rm", "-rf", "--", folder]) }
+            close(lock)
+        }
+    }
+}

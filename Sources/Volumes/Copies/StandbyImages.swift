@@ -1,0 +1,48 @@
+// A copy of the data is worth nothing without the programs, and an image that was built or imported may lie on the lost host
+// alone. So a host that keeps a copy fetches the images of that namespace beforehand.
+
+import ConfigFiles
+import Glibc
+import HostClient
+import HostSupport
+import Identity
+import Images
+import Workloads
+
+package enum StandbyImages {
+    /// Its images that this host lacks.
+    static func missing(for spec: WorkloadSpec, _ paths: MeshPaths) -> [ImageName] {
+        let compiled = try? ConfigurationCompiler.compile(spec.configuration, file: spec.source)
+        let store = ImageStore(paths: paths)
+        return (compiled?.configuration.images ?? []).compactMap { try? ImageName(parsing: $0.name) }.filter {
+            name in
+            spec.images[name].map { store.image(name, digest: $0) == nil } ?? false
+        }
+    }
+
+    package static func fetch(for spec: WorkloadSpec, _ paths: MeshPaths) throws {
+        for name in missing(for: spec, paths) {
+            let ordered = "\(MeshPaths.orderedImageName)=\(spec.images.text)"
+            let run = try ToolRun.run([
+                "env", ordered, try ProgramSearch.installed(), "image", "pull", "--", name.full,
+            ])
+            guard run.hasSucceeded else {
+                throw Complaint(
+                    "it can't get the image \(name.familiar): \(ImageTrouble.lastWords(run.complaints))",
+                    fix: "import it there: mesh image import")
+            }
+        }
+    }
+
+    /// For all workloads of these namespaces that this host may run.
+    package static func fetch(of namespaces: Set<String>, _ paths: MeshPaths) throws {
+        guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths) else { return }
+        var failure: (any Error)?
+        for work in try hosts.placed().works
+        where namespaces.contains(work.workload.namespace) && own.mayRun([work.workload.description]) {
+            guard case .run(let spec, _, _)? = try hosts.order(of: work.workload)?.subject else { continue }
+            do { try fetch(for: spec, paths) } catch { failure = error }
+        }
+        if let failure { throw failure }
+    }
+}

@@ -1,0 +1,180 @@
+// Where work runs that must never run twice: on one host, which its order names, so that no other takes it over by itself.
+//
+// What has volumes runs where their newest data lies, whether that host answers or not. Without that data it begins only by
+// `mesh hosts drain HOST --off`, typed by a person who has read how old the other copy is (`LostHome`).
+
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Workloads
+
+package enum ExclusiveHome {
+    /// What has a volume to write to, or says so itself.
+    package static func isNeeded(by spec: WorkloadSpec) -> Bool {
+        spec.place.count != .eachHost && (spec.place.isExclusive || !spec.volumes.isEmpty)
+    }
+
+    /// Names the host of a spec that needs one: that of its data, the former one, or the one with the fewest workloads.
+    package static func settle(
+        _ spec: inout WorkloadSpec, former: WorkloadSpec?, _ homes: inout VolumeHomes, _ hosts: DomainHosts
+    ) throws {
+        guard isNeeded(by: spec) else { return }
+        spec.place.isExclusive = true
+        let all = try hosts.all()
+        let highest = VolumeGroup.highestEpoch(of: spec.volumes, all.map(\.hostStatus))
+        let epoch = former?.place.data.epoch ?? 0
+        spec.place.data.epoch = former?.volumes.isEmpty == false ? epoch : max(epoch, highest)
+        spec.place.data.leaseOrigin = former?.place.data.leaseOrigin
+        let other = former == nil ? all.first { $0.hostStatus.details.own.contains(spec.workload) } : nil
+        if let other {
+            throw Complaint(
+                "\(spec.workload) must never run twice, and \(other.hostStatus.host) keeps one for itself alone",
+                fix: "end that first, there: mesh rm \(spec.workload)")
+        }
+        let holder = all.first { host in
+            host.isAlive && host.hostStatus.claims.keys.contains { $0.workload == spec.workload }
+        }
+        let known = [former?.place.home, holder?.hostStatus.host].compactMap { $0 }
+        spec.place.home =
+            try homeOfNewVolumes(of: spec, former: former, homes, hosts) ?? firstFit(known, for: spec, all)
+            ?? choose(for: spec, after: former?.place.home ?? "", hosts)
+        homes.note(spec.volumes, on: spec.place.home)
+    }
+
+    private static func firstFit(_ names: [String], for spec: WorkloadSpec, _ all: [DomainHosts.Host])
+        -> String?
+    {
+        names.first { name in
+            all.contains {
+                $0.hostStatus.host == name && spec.place.conditions.allSatisfy($0.hostStatus.meets)
+            }
+        }
+    }
+
+    /// A workload goes to the data of the volumes that it gains. On another host it would begin a second volume of that name.
+    ///
+    /// - Returns: nil where those volumes leave the choice open.
+    private static func homeOfNewVolumes(
+        of spec: WorkloadSpec, former: WorkloadSpec?, _ homes: VolumeHomes, _ hosts: DomainHosts
+    ) throws -> String? {
+        let added = spec.volumes.filter { former?.volumes.contains($0) != true }
+        guard !added.isEmpty else { return nil }
+        let all = try hosts.all()
+        if homes.hosts(of: added) != nil {
+            guard let common = homes.hosts(of: spec.volumes), !common.isEmpty else {
+                throw homes.refusal(of: spec)
+            }
+            let own = common.filter { $0 == former?.place.home }
+            return try firstFit(own.sorted() + common.sorted(), for: spec, all)
+                ?? choose(for: spec, after: common.min() ?? "", hosts)
+        }
+        guard added.count == spec.volumes.count else { return nil }
+        if let there = try dataHome(of: spec, after: "", all, hosts) { return there }
+        // A later workload of this apply needs these volumes beside others.
+        var whole = spec
+        whole.volumes = homes.group(of: spec.volumes)
+        guard whole.volumes.count > Set(spec.volumes).count else { return nil }
+        return homes.hosts(of: whole.volumes).flatMap { firstFit($0.sorted(), for: spec, all) }
+            ?? (try? dataHome(of: whole, after: "", all, hosts))
+    }
+
+    /// - Parameters:
+    ///   - former: where it was to run until now.
+    ///   - refused: hosts that can't have it.
+    package static func choose(
+        for spec: WorkloadSpec, after former: String = "", _ hosts: DomainHosts, but refused: Set<String> = []
+    ) throws(Complaint) -> String {
+        let all = try hosts.all()
+        if let there = try dataHome(of: spec, after: former, all, hosts) { return there }
+        return try free(for: spec, all, but: refused)
+    }
+
+    /// Where the newest data of its volumes lies; nil where there is none yet.
+    private static func dataHome(
+        of spec: WorkloadSpec, after former: String, _ all: [DomainHosts.Host], _ hosts: DomainHosts
+    ) throws(Complaint) -> String? {
+        guard !spec.volumes.isEmpty else { return nil }
+        let barred = all.filter { !spec.place.conditions.allSatisfy($0.hostStatus.meets) }.map(
+            \.hostStatus.host)
+        let begin = monotonicMilliseconds()
+        while true {
+            let copies = try hosts.copies(of: spec.volumes, home: former, try hosts.placed()).all
+            // What a host had that nobody remembers is still its data.
+            let isKnown = (all.map(\.hostStatus.host) + copies.map(\.host)).contains(former)
+            guard former.isEmpty || isKnown else { return former }
+            guard let newest = copies.first else { return nil }
+            if let held = newest.held {
+                throw Complaint(
+                    "the newest data of \(spec.workload) is a copy on \(newest.host), which is \(held.age) old",
+                    fix:
+                        "use it there by mesh volume restore \(held.volumes[0]), or discard it by mesh volume remove"
+                )
+            }
+            let equal = copies.filter { $0.held == nil && $0.usedAt == newest.usedAt }
+            if let fit = equal.first(where: { !barred.contains($0.host) }) { return fit.host }
+            // A copy that was just restored is told within a second.
+            guard monotonicMilliseconds() - begin < 3_000 else {
+                throw Complaint(
+                    "the data of \(spec.workload) is on \(newest.host), where its file doesn't let it run",
+                    fix:
+                        "let it, take the data along by mesh volume move \(spec.volumes[0]) HOST, and change the file then"
+                )
+            }
+            usleep(100_000)
+        }
+    }
+
+    /// Whether enough hosts answer. Two halves of a domain that don't hear each other must not both begin one.
+    package static func isMajority(of hosts: [DomainHosts.Host]) -> Bool {
+        let living = hosts.filter(\.isAlive)
+        let first = hosts.map(\.hostStatus.host).min()
+        return living.count * 2 > hosts.count
+            || living.count * 2 == hosts.count && living.contains { $0.hostStatus.host == first }
+    }
+
+    /// The host with the fewest workloads that may have it.
+    static func free(
+        for spec: WorkloadSpec, _ hosts: [DomainHosts.Host], but refused: Set<String> = []
+    ) throws(Complaint) -> String {
+        let living = hosts.filter(\.isAlive)
+        guard isMajority(of: hosts) else {
+            throw Complaint(
+                "\(spec.workload) must never run twice, and only \(living.count) of \(hosts.count) hosts answer",
+                fix: "apply it again once more of them do, or remove those that are gone by mesh hosts remove"
+            )
+        }
+        let free = living.filter { host in
+            host.hostStatus.duty == .open && !refused.contains(host.hostStatus.host)
+                && spec.place.conditions.allSatisfy(host.hostStatus.meets)
+        }
+        guard
+            let best = free.min(by: {
+                ($0.hostStatus.claims.count, $0.hostStatus.host) < (
+                    $1.hostStatus.claims.count, $1.hostStatus.host
+                )
+            })
+        else {
+            throw Complaint(
+                "no host may have \(spec.workload)", fix: "see mesh ps --wide, and the file's hosts")
+        }
+        return best.hostStatus.host
+    }
+
+    /// Gives what runs only there another host; what no other can have stays.
+    ///
+    /// - Returns: a line for each move that has failed.
+    package static func empty(_ host: String, _ hosts: DomainHosts) throws -> [String] {
+        let failures = try GroupMove.empty(host, hosts)
+        for name in try HostDuty.claims(of: host, hosts) {
+            guard let order = try hosts.order(of: name),
+                case .run(var spec, let isStopped, let turn) = order.subject, spec.place.home == host,
+                spec.volumes.isEmpty,
+                let home = try? choose(for: spec, after: host, hosts, but: [host]), home != host
+            else { continue }
+            spec.place.home = home
+            try hosts.send(.run(spec, isStopped: isStopped, turn: turn))
+        }
+        return failures
+    }
+}

@@ -1,0 +1,52 @@
+// The homes of volumes during one `mesh apply`: those of standing orders, and those that it has just chosen. Pure.
+
+import HostSupport
+import Workloads
+
+package struct VolumeHomes {
+    /// A volume has several only where earlier releases have made a second one of its name.
+    private var homes: [String: Set<String>] = [:]
+    /// For each volume, the volumes of the applied workloads that have it.
+    private var neighbours: [String: Set<String>] = [:]
+
+    /// - Parameter applied: the volumes of each applied workload.
+    package init(standing works: [PlacedList.Work], applied: [[String]]) {
+        for work in works { note(work.volumes, on: work.home) }
+        for volumes in applied {
+            for volume in volumes { neighbours[volume, default: []].formUnion(volumes) }
+        }
+    }
+
+    mutating func note(_ volumes: [String], on home: String) {
+        for volume in volumes where !home.isEmpty { homes[volume, default: []].insert(home) }
+    }
+
+    /// The hosts that have all of these volumes that have a home; nil where none has one.
+    func hosts(of volumes: [String]) -> Set<String>? {
+        let known = volumes.compactMap { homes[$0] }
+        return known.first.map { known.reduce($0) { $0.intersection($1) } }
+    }
+
+    /// These volumes, and all that applied workloads tie to them.
+    func group(of volumes: [String]) -> [String] {
+        var (found, rest) = (Set(volumes), volumes)
+        while let volume = rest.popLast() {
+            rest += (neighbours[volume] ?? []).filter { found.insert($0).inserted }
+        }
+        return found.sorted()
+    }
+
+    /// For a workload whose volumes have no host in common.
+    func refusal(of spec: WorkloadSpec) -> Complaint {
+        let places = Set(spec.volumes).sorted().compactMap { volume in
+            homes[volume]?.min().map { (volume: volume, host: $0) }
+        }
+        let other = places.first { $0.host != places[0].host } ?? places[0]
+        return Complaint(
+            "\(spec.workload) needs volumes of several hosts: "
+                + places.map { "\($0.volume) is on \($0.host)" }.joined(separator: ", "),
+            fix:
+                "bring them together first, by mesh volume move \(other.volume) \(places[0].host) or by hosts:"
+        )
+    }
+}

@@ -1,0 +1,26 @@
+/// What `/proc/self/mountinfo` says.
+enum MountTable {
+    /// Where something is mounted.
+    static func places(_ table: [UInt8]) -> [String] {
+        table.split(separator: 10).compactMap { line in
+            let fields = line.split(separator: 32, maxSplits: 5)
+            return fields.count > 5 ? String(decoding: plain(fields[4]), as: UTF8.self) : nil
+        }
+    }
+
+    /// `a b` of `a\040b`, as the kernel writes blanks, line breaks and backslashes.
+    private static func plain(_ field: ArraySlice<UInt8>) -> [UInt8] {
+        var plain: [UInt8] = []
+        var rest = field
+        while let byte = rest.popFirst() {
+            let digits = String(decoding: rest.prefix(3), as: UTF8.self)
+            if byte == UInt8(ascii: "\\"), digits.utf8.count == 3, let code = UInt8(digits, radix: 8) {
+                plain.append(code)
+                rest = rest.dropFirst(3)
+            } else {
+                plain.append(byte)
+            }
+        }
+        return plain
+    }
+}

@@ -1,0 +1,191 @@
+// The part of PostgreSQL's log that continues this host's copy of a volume.
+//
+// Theory of operation
+//
+//   The log lies beside the copy and has a lock of its own, so it goes on while the next snapshot arrives. Its file `state`
+//   names the pages that are on the disk, without a gap. The copy's record gets a later time only after that file. When the
+//   copy becomes a volume, the pages go into its `pg_wal`, and the server replays them as after a crash.
+
+import Glibc
+import HostClient
+import HostSupport
+import Placement
+import Primitives
+import Workloads
+
+package struct HeldLog {
+    private struct State {
+        /// The last page.
+        var end: LogPosition
+        /// The last page of the snapshot.
+        var start: Int
+        var segmentBytes: Int
+    }
+
+    private let store: SnapshotStore
+    private let volumes: [String]
+    private let paths: MeshPaths
+
+    private var stateFile: String { store.folder + "/state" }
+
+    /// Waits until no other process uses it. Take the copy's lock first, if both are needed.
+    init(of volumes: [String], _ paths: MeshPaths) throws {
+        (self.volumes, self.paths) = (volumes, paths)
+        store = try SnapshotStore(.log, of: volumes, in: paths)
+    }
+
+    var position: LogPosition { state?.end ?? LogPosition() }
+
+    private var record: VolumeRecord? {
+        VolumeRecords(paths: paths).copies(of: volumes).first { $0.volumes == volumes }
+    }
+
+    private var state: State? {
+        guard let bytes = try? FileContent.read(stateFile, atMost: 1_024),
+            case .array(let parts)? = try? CBOR(canonical: bytes), parts.count >= 3,
+            case .bytes(let last) = parts[0], let end = try? LogPosition(canonical: last),
+            case .unsigned(let start) = parts[1], case .unsigned(let size) = parts[2], start <= end.page,
+            (1...1 << 30).contains(size)
+        else { return nil }
+        return State(end: end, start: Int(start), segmentBytes: Int(size))
+    }
+
+    private func save(_ state: State) throws {
+        let parts: [CBOR] = [
+            .bytes(state.end.encoded()), .unsigned(UInt64(state.start)),
+            .unsigned(UInt64(state.segmentBytes)),
+        ]
+        try KeyFiles.replace(stateFile, CBOR.array(parts).encoded())
+    }
+
+    /// The state, where it leaves no gap behind the snapshot and is no older.
+    private func state(continuing cluster: CopiedCluster) -> State? {
+        state.flatMap {
+            $0.end.identity == cluster.control.identity && ($0.start...$0.end.page).contains(cluster.end)
+                ? $0 : nil
+        }
+    }
+
+    private func file(ofSegment number: Int) -> String {
+        SnapshotStore.file(UInt64(number), in: store.folder)
+    }
+
+    // MARK: Receiving
+
+    /// Writes the record of a snapshot that has arrived, and drops the part of the log that the snapshot includes.
+    func begin(after snapshot: VolumeRecord, in folder: String) throws {
+        var record = snapshot
+        guard let cluster = try CopiedCluster(in: folder) else {
+            remove()
+            return try VolumeRecords(paths: paths).write(record)
+        }
+        var end = LogPosition(
+            identity: cluster.control.identity, page: cluster.end, snapshotTime: snapshot.time)
+        if let former = state(continuing: cluster) {
+            (end.page, record.time) = (former.end.page, max(record.time, self.record?.time ?? 0))
+        } else {
+            remove()
+        }
+        try store.make()
+        try save(State(end: end, start: cluster.end, segmentBytes: cluster.control.segmentBytes))
+        SnapshotStore.sweep(store.folder) { $0 >= cluster.end / cluster.control.segmentBytes }
+        try VolumeRecords(paths: paths).write(record)
+    }
+
+    /// Passes over a batch that answers another position than the present one.
+    func append(_ batch: LogBatch) throws {
+        guard var state, var record, batch.start.identity == state.end.identity,
+            batch.start.page == state.end.page, !batch.pages.isEmpty
+        else { return }
+        var written: [Int: CopiedFile] = [:]
+        for (number, page) in batch.pages.enumerated() {
+            let last = state.end.page
+            let next = [last + PostgresLog.pageBytes, (last / state.segmentBytes + 1) * state.segmentBytes]
+            guard let position = PostgresLog.position(of: page),
+                number == 0 ? position == last : next.contains(position)
+            else { throw HostMessage.unexpected }
+            let (segment, offset) = position.quotientAndRemainder(dividingBy: state.segmentBytes)
+            let file = try written[segment] ?? CopiedFile(self.file(ofSegment: segment), O_RDWR | O_CREAT)
+            state.end.page = position
+            guard number > 0 || HeldLog.isLonger(page, than: file, at: offset) else { continue }
+            if written.isEmpty {
+                try DiskRoom.need(batch.pages.count * PostgresLog.pageBytes, at: store.folder)
+            }
+            written[segment] = file
+            try file.write(page, at: offset)
+        }
+        for segment in written.keys { try DiskRoom.syncOne(file(ofSegment: segment)) }
+        if !written.isEmpty {
+            try DiskRoom.syncOne(store.folder + "/files")
+            try save(state)
+        }
+        guard batch.outcome == .complete, batch.time > record.time else { return }
+        record.time = batch.time
+        try VolumeRecords(paths: paths).write(record)
+    }
+
+    /// Whether a page has more than the file has in its place. A page grows into zeros.
+    private static func isLonger(_ page: [UInt8], than file: CopiedFile, at offset: Int) -> Bool {
+        guard let held = try? file.read(page.count, at: offset), held.prefix(16) == page.prefix(16) else {
+            return true
+        }
+        return held != page && (held.lastIndex { $0 != 0 } ?? 0) <= (page.lastIndex { $0 != 0 } ?? 0)
+    }
+
+    // MARK: Ending
+
+    /// Moves the log into a snapshot that is about to become a volume. After a crash it may be done again.
+    func merge(into folder: String) throws {
+        if FileStatus(stateFile) != nil, var cluster = try CopiedCluster(in: folder),
+            let state = state(continuing: cluster)
+        {
+            let size = state.segmentBytes
+            for number in state.start / size...state.end.page / size {
+                guard let source = try? CopiedFile(file(ofSegment: number), O_RDONLY) else { continue }
+                let path = cluster.makeSegment(number)
+                let target = try CopiedFile(path, O_RDWR | O_CREAT)
+                try target.resize(size)
+                let first = max(state.start, number * size)
+                let last = min(state.end.page, (number + 1) * size - 1)
+                for position in stride(from: first, through: last, by: PostgresLog.pageBytes) {
+                    guard let page = try? source.read(PostgresLog.pageBytes, at: position % size),
+                        PostgresLog.position(of: page) == position,
+                        position < state.end.page || HeldLog.isLonger(page, than: target, at: position % size)
+                    else { continue }
+                    try target.write(page, at: position % size)
+                }
+                try DiskRoom.syncOne(path)
+            }
+            try cluster.save()
+        }
+        remove()
+    }
+
+    func remove() {
+        if unlink(stateFile) == 0 { try? DiskRoom.syncOne(store.folder) }
+        store.remove()
+    }
+
+    // MARK: The link
+
+    /// Takes batches from the host that the copy came from, until that host hangs up.
+    package static func receive(_ volume: String, over link: HostLink, _ paths: MeshPaths) throws {
+        var batch: LogBatch?
+        while true {
+            do {
+                let volumes = VolumeRecords(paths: paths).copies(of: [volume]).first?.volumes
+                let log = try volumes.map { try HeldLog(of: $0, paths) }
+                guard let log, let record = log.record, record.source == link.peer.host,
+                    link.peer.mayRun(record.workloads)
+                else {
+                    throw Complaint(
+                        "it has no copy of \(volume) from \(link.peer.host)", fix: "see mesh volume list")
+                }
+                if let batch { try log.append(batch) }
+                try link.send(.bytes(log.position.encoded()))
+            }
+            guard let bytes = try? link.receive(atMost: LogBatch.bytesMaximum) else { return }
+            batch = try LogBatch(canonical: bytes)
+        }
+    }
+}

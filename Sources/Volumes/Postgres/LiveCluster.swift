@@ -1,0 +1,88 @@
+// Reads the log of the PostgreSQL cluster in some volumes while its server runs.
+//
+// The volumes belong to that server, so every name is opened within its folder and no link is followed.
+
+import Glibc
+import HostClient
+import HostSupport
+import Primitives
+
+final class LiveCluster {
+    /// Files beside the cluster are checked before each batch, so there may be only a few.
+    private static let othersMaximum = 1_000
+    private static let depthMaximum = 16
+
+    private let volumes: [String]
+    /// A segment that is open stays readable after the server has removed or renamed it.
+    private var segments: [String: CopiedFile] = [:]
+    private var identity: [UInt8] = []
+
+    // Of the current survey.
+    private var clusters: [CopiedFile] = []
+    private var others = 0
+    /// The last change beside the cluster, in milliseconds since 1970.
+    private var changed = 0
+
+    /// - Parameter volumes: their folders.
+    init(in volumes: [String]) { self.volumes = volumes }
+
+    func batch(from start: LogPosition) -> LogBatch {
+        let time = VolumeRecords.clock
+        survey()
+        guard clusters.count == 1, others <= LiveCluster.othersMaximum,
+            let control = LiveCluster.control(of: clusters[0]), let folder = clusters[0].child("pg_wal")
+        else { return LogBatch(outcome: .unusable) }
+        if control.identity != identity { (identity, segments) = (control.identity, [:]) }
+        guard start.identity == identity else { return LogBatch(outcome: .gap) }
+        segments = segments.filter { $0.key == control.name(ofSegment: start.page / control.segmentBytes) }
+        let log = PostgresLog(control: control) { [unowned self] number in
+            let name = control.name(ofSegment: number)
+            if segments[name] == nil { segments[name] = folder.child(name) }
+            return segments[name]
+        }
+        let found = log.pages(from: start.page, atMost: LogBatch.pagesMaximum)
+        // A checkpoint that has ended meanwhile may have removed a segment, which would look like the log's end.
+        let isSure = LiveCluster.control(of: clusters[0]) == control
+        // Rows may refer to other files, so the database must not get ahead of them. File times lag by a clock tick.
+        survey()
+        guard changed + 20 < start.snapshotTime else { return LogBatch(outcome: .unusable) }
+        guard let found else { return LogBatch(outcome: .gap) }
+        return LogBatch(
+            outcome: found.isComplete && isSure ? .complete : .partial, start: start, time: time,
+            pages: found.pages)
+    }
+
+    private static func control(of cluster: CopiedFile) -> PostgresControl? {
+        PostgresControl(
+            control: cluster.child("global")?.child("pg_control")?.head(PostgresControl.bytesRead) ?? [],
+            pidFile: cluster.child("postmaster.pid")?.head(8_192) ?? [])
+    }
+
+    private func survey() {
+        (clusters, others, changed) = ([], 0, 0)
+        for volume in volumes {
+            if let top = try? CopiedFile(volume, O_RDONLY | O_NONBLOCK) { visit(top, depth: 0) }
+        }
+    }
+
+    private func visit(_ file: CopiedFile, depth: Int) {
+        if file.child("global")?.child("pg_control") != nil { return clusters.append(file) }
+        var status = stat()
+        fstat(file.descriptor, &status)
+        changed = max(changed, status.st_ctim.tv_sec * 1_000 + status.st_ctim.tv_nsec / 1_000_000)
+        others += depth < LiveCluster.depthMaximum ? 1 : LiveCluster.othersMaximum
+        guard status.st_mode & S_IFMT == S_IFDIR else { return }
+        for name in (try? SnapshotScan.names(in: file.descriptor)) ?? []
+        where others <= LiveCluster.othersMaximum {
+            if let child = file.child(name) { visit(child, depth: depth + 1) }
+        }
+    }
+
+    /// The process that `SnapshotWorker` starts for it: answers each position with a batch.
+    static func serve(_ volumes: [String]) throws {
+        let (cluster, stream) = (LiveCluster(in: volumes), FrameStream(descriptor: STDIN_FILENO))
+        while let request = try? stream.receive(atMost: 1_024) {
+            try stream.send(cluster.batch(from: try LogPosition(canonical: request)).encoded())
+        }
+    }
+}

@@ -1,0 +1,113 @@
+// The write-ahead log of a PostgreSQL cluster, read page by page.
+//
+// Theory of operation
+//
+//   The log is a row of segment files. Each page begins with its own position, which tells a written page from the zeros
+//   and old pages of a new or recycled segment. Pages are written in order and only grow, so a page is final once a later
+//   one has been seen. A segment may end early; the log then goes on in the next one.
+
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+
+/// The facts of `global/pg_control` and `postmaster.pid` that the log depends on. Pure.
+struct PostgresControl: Equatable {
+    static let bytesRead = 232
+
+    /// The same for one run of one server: no other run writes the same log.
+    let identity: [UInt8]
+    let timeline: UInt32
+    let checkpoint: Int
+    let segmentBytes: Int
+
+    /// Nil unless a server of version 12 or later runs as a primary, and logs all its changes.
+    init?(control: [UInt8], pidFile: [UInt8]) {
+        guard control.count >= PostgresControl.bytesRead else { return nil }
+        func field<Value: BitwiseCopyable>(_ offset: Int) -> Value {
+            control.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: offset, as: Value.self) }
+        }
+        let (state, level): (UInt32, UInt32) = (field(16), field(172))
+        let (pageBytes, segmentBytes): (UInt32, UInt32) = (field(224), field(228))
+        // The process, the folder and the time of the start.
+        let run = pidFile.split(separator: UInt8(ascii: "\n")).prefix(3)
+        (timeline, checkpoint, self.segmentBytes) = (field(48), field(32), Int(segmentBytes))
+        // The server keeps this number to test its floats. Here it proves that the fields lie where they are expected.
+        guard field(208) == 1_234_567.0 as Double, state == PostgresControl.inProduction, level > 0,
+            pageBytes == PostgresLog.pageBytes, segmentBytes.nonzeroBitCount == 1,
+            (1 << 20...1 << 30).contains(segmentBytes), (0..<1 << 60).contains(checkpoint), run.count == 3
+        else { return nil }
+        identity = BLAKE2b.hash(Array(control[..<8] + control[48..<52]) + run.joined())
+    }
+
+    private static let inProduction: UInt32 = 6
+
+    func name(ofSegment number: Int) -> String {
+        let perName = (1 << 32) / segmentBytes
+        return [Int(timeline), number / perName, number % perName].map { part in
+            let digits = String(part, radix: 16, uppercase: true)
+            return String(repeating: "0", count: max(0, 8 - digits.count)) + digits
+        }.joined()
+    }
+}
+
+struct PostgresLog {
+    static let pageBytes = 8_192
+
+    let control: PostgresControl
+    /// Opens a segment by its number.
+    let segment: (Int) -> CopiedFile?
+
+    /// The position that a page claims to have.
+    static func position(of page: some Collection<UInt8>) -> Int? {
+        let head = Array(page.prefix(16))
+        return head.count < 16
+            ? nil : head.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: 8, as: Int.self) }
+    }
+
+    /// The page that follows a written one, unless the log ends there.
+    private func page(after position: Int) -> Int? {
+        let next = position + PostgresLog.pageBytes
+        let nextSegment = (position / control.segmentBytes + 1) * control.segmentBytes
+        if isWritten(next) { return next }
+        // The segment may have been filled meanwhile.
+        return !isWritten(nextSegment) ? nil : isWritten(next) ? next : nextSegment
+    }
+
+    private func read(_ count: Int, at position: Int) -> [UInt8] {
+        (try? segment(position / control.segmentBytes)?.read(count, at: position % control.segmentBytes))
+            ?? []
+    }
+
+    private func isWritten(_ position: Int) -> Bool {
+        PostgresLog.position(of: read(16, at: position)) == position
+    }
+
+    /// The position of the last page.
+    var end: Int? {
+        var position = control.checkpoint - control.checkpoint % PostgresLog.pageBytes
+        guard isWritten(position) else { return nil }
+        while let next = page(after: position) { position = next }
+        return position
+    }
+
+    /// The pages from one on, which is sent again since it may have grown.
+    ///
+    /// - Returns: nil where some are gone, because the server has removed or recycled their segment.
+    func pages(from start: Int, atMost limit: Int) -> (pages: [[UInt8]], isComplete: Bool)? {
+        var positions = [start]
+        while positions.count <= limit, let next = page(after: positions[positions.count - 1]) {
+            positions.append(next)
+        }
+        let isComplete = positions.count <= limit
+        let pages = positions.prefix(limit).map { read(PostgresLog.pageBytes, at: $0) }
+        // A recycled segment is overwritten from its first page on, and would seem to end early.
+        let firstPages = Set(positions.map { $0 - $0 % control.segmentBytes })
+        guard zip(pages, positions).allSatisfy({ PostgresLog.position(of: $0) == $1 }),
+            firstPages.allSatisfy(isWritten),
+            // The log reaches the last checkpoint at least, or the next segment is missing.
+            !isComplete || positions[positions.count - 1] + PostgresLog.pageBytes > control.checkpoint
+        else { return nil }
+        return (pages, isComplete)
+    }
+}

@@ -1,0 +1,94 @@
+// Stops the programs that write to some volumes, for less than a second.
+//
+// Theory of operation
+//
+//   A child process attaches to each of their threads as a debugger would, and does nothing else. The kernel lets them go on
+//   when that child ends, however it ends: no crash of mesh leaves a database frozen. The programs get no signal, and their
+//   sidecars run on, so callers only wait. This needs neither root nor a control group, since a user may trace the
+//   processes of the user namespaces that they have made.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+
+struct ProgramPause {
+    static let millisecondsMaximum = 900
+
+    /// By `monotonicMilliseconds`.
+    let deadline: Int
+    private let holder: pid_t
+    private let stream: FrameStream
+
+    /// Nil where some thread didn't stop in time.
+    init?(_ writers: VolumeWriters) throws {
+        guard FileStatus("/proc/self/task/\(getpid())/children") != nil else {
+            throw Complaint(
+                "this kernel doesn't list the children of processes", fix: "use one with CONFIG_PROC_CHILDREN"
+            )
+        }
+        let (own, other) = try FrameStream.pair()
+        (stream, deadline) = (own, monotonicMilliseconds() + ProgramPause.millisecondsMaximum)
+        holder = mesh_fork()
+        if holder == 0 {
+            close(own.descriptor)
+            ProgramPause.hold(writers, until: deadline, other)
+        }
+        close(other.descriptor)
+        let refusal = try? own.receive(atMost: 256)
+        guard refusal != [] else { return }
+        _ = end()
+        guard let refusal else { return nil }
+        throw Complaint(
+            "its programs can't be paused: \(String(decoding: refusal, as: UTF8.self))",
+            fix: "end any debugger on them, and set the sysctl kernel.yama.ptrace_scope below 3")
+    }
+
+    /// - Returns: whether they have stood still until now.
+    func end() -> Bool {
+        shutdown(stream.descriptor, Int32(SHUT_RDWR))
+        close(stream.descriptor)
+        var status: Int32 = -1
+        while holder > 0, waitpid(holder, &status, 0) < 0, errno == EINTR {}
+        return status == 0
+    }
+
+    private static func hold(_ writers: VolumeWriters, until deadline: Int, _ stream: FrameStream) -> Never {
+        // Ctrl-Z must not stop this process, and the programs with it.
+        setsid()
+        var held: Set<pid_t> = []
+        var refusals = 0
+        while true {
+            let fresh = writers.processes().flatMap(VolumeWriters.threads).filter {
+                !held.contains($0) && !isOver($0)
+            }
+            guard !fresh.isEmpty else { break }
+            for thread in fresh {
+                if mesh_hold_thread(thread) == 0 {
+                    held.insert(thread)
+                } else if case let code = errno, code != ESRCH, !isOver(thread) {
+                    // One that is just executing another program refuses for a moment.
+                    refusals += 1
+                    guard refusals > 20 else { continue }
+                    try? stream.send(Array(errorText(code).utf8))
+                    _exit(1)
+                }
+            }
+            // A thread finishes its system call first. No stop is waited for by wait(2), which would swallow a signal.
+            for thread in fresh where held.contains(thread) {
+                while VolumeWriters.state(of: thread) != "t", !isOver(thread),
+                    monotonicMilliseconds() < deadline
+                {
+                    usleep(200)
+                }
+            }
+            guard monotonicMilliseconds() < deadline else { _exit(1) }
+        }
+        try? stream.send([])
+        var polled = pollfd(fd: stream.descriptor, events: Int16(POLLIN), revents: 0)
+        _exit(poll(&polled, 1, Int32(clamping: max(0, deadline - monotonicMilliseconds()))) == 1 ? 0 : 1)
+    }
+
+    private static func isOver(_ thread: pid_t) -> Bool {
+        VolumeWriters.state(of: thread).map { "ZX".contains($0) } ?? true
+    }
+}

@@ -1,0 +1,77 @@
+// Turns a snapshot into volumes again, in its folder `tree`. The files are hard links, so this takes no room and little time,
+// and the snapshot must not be updated afterwards.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Images
+
+enum SnapshotUnpacking {
+    /// - Returns: the folder that holds each volume under its name.
+    static func unpack(_ folder: String) throws -> String {
+        let script = #"rm -rf -- "$3/tree" && mkdir -- "$3/tree" && exec "$1" "$2" unpack "$3""#
+        let run = try InsideRun.unpack(
+            script, [try ProgramSearch.installed(), SnapshotWorker.verb, folder], into: folder)
+        guard run.hasSucceeded else {
+            throw Complaint(
+                "the snapshot can't be unpacked: \(ImageTrouble.lastWords(run.complaints))",
+                fix: "check the room on the disk, and mesh check for this user's ids")
+        }
+        return folder + "/tree"
+    }
+
+    /// Runs with the ids of the images. Each name is made anew, so that no path leads through a link.
+    static func run(_ folder: String) throws {
+        let index = try SnapshotStore.index(folder + "/index")
+        let top = Array((folder + "/tree").utf8)
+        var paths: [[UInt8]] = []
+        for entry in index.entries {
+            paths.append((entry.parent.map { paths[$0] } ?? top) + [UInt8(ascii: "/")] + entry.name)
+            guard let node = index.nodes[entry.node], let path = paths.last?.terminated else { continue }
+            let result: Int32 =
+                switch node.type {
+                case S_IFDIR: mkdir(path, 0o700)
+                case S_IFLNK: symlink(node.content.terminated, path)
+                case S_IFIFO: mkfifo(path, 0o600)
+                default: link(SnapshotStore.file(entry.node, in: folder), path)
+                }
+            try check(result, entry)
+        }
+        for (entry, path) in zip(index.entries, paths).reversed() {
+            if let node = index.nodes[entry.node] { try describe(path.terminated, as: node, entry) }
+        }
+        sync(zip(index.entries, paths).filter { index.nodes[$0.0.node]?.type == S_IFDIR }.map(\.1))
+    }
+
+    /// Syncs the folders alone: the files are on the disk already, and a sync of the whole disk may take seconds.
+    private static func sync(_ paths: [[UInt8]]) {
+        for path in paths {
+            let folder = open(path.terminated, O_RDONLY | O_DIRECTORY | O_NOFOLLOW)
+            guard folder >= 0 else { continue }
+            fsync(folder)
+            close(folder)
+        }
+    }
+
+    private static func describe(_ path: [CChar], as node: SnapshotIndex.Node, _ entry: SnapshotIndex.Entry)
+        throws
+    {
+        try check(lchown(path, node.user, node.group), entry)
+        if node.type != S_IFLNK { try check(chmod(path, node.mode & 0o7777), entry) }
+        for attribute in node.attributes {
+            let result = mesh_set_attribute(
+                path, attribute.name.terminated, attribute.value, attribute.value.count)
+            // As tar does on a file system without attributes.
+            if result < 0, errno != ENOTSUP { try check(result, entry) }
+        }
+        let time = timespec(
+            tv_sec: Int(node.modified / 1_000_000_000), tv_nsec: Int(node.modified % 1_000_000_000))
+        try check(utimensat(AT_FDCWD, path, [time, time], AT_SYMLINK_NOFOLLOW), entry)
+    }
+
+    private static func check(_ result: Int32, _ entry: SnapshotIndex.Entry) throws {
+        guard result < 0 else { return }
+        let reason = errorText(errno)
+        throw Complaint("\(String(decoding: entry.name, as: UTF8.self)): \(reason)", fix: "")
+    }
+}

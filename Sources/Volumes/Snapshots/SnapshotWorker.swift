@@ -1,0 +1,105 @@
+// `mesh volume-files`: the process that reads and writes the files of volumes, with the ids that their images have.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Primitives
+import SystemIO
+
+package final class SnapshotWorker {
+    /// No verb of the command's own.
+    package static let verb = "volume-files"
+
+    enum Outcome: UInt64 {
+        case same, changed, late
+    }
+
+    let stream: FrameStream
+    private var process: pid_t = 0
+
+    /// - Parameter volumes: their folders.
+    convenience init(into store: SnapshotStore, of volumes: [String]) throws {
+        try self.init(["scan", store.folder] + volumes, holding: store.lock)
+    }
+
+    /// - Parameter lock: stays locked while the worker lives, even if this process is killed.
+    init(_ task: [String], holding lock: Int32? = nil) throws {
+        let words =
+            [try ProgramSearch.installed("mesh-launch"), "--inside-ids", try ProgramSearch.installed()]
+            + [SnapshotWorker.verb] + task
+        let (own, other) = try FrameStream.pair()
+        defer { close(other.descriptor) }
+        stream = own
+        let start = ProgramStart(
+            words,
+            descriptors: [
+                .copy(other.descriptor, to: STDIN_FILENO),
+                lock.map { .copy($0, to: STDOUT_FILENO) } ?? .null(STDOUT_FILENO),
+            ])
+        guard let started = start.run() else {
+            throw Complaint("\(words[0]) can't be started: \(errorText(errno))", fix: "check its permissions")
+        }
+        process = started
+    }
+
+    deinit {
+        shutdown(stream.descriptor, Int32(SHUT_RDWR))
+        close(stream.descriptor)
+        if process > 0 { waitpid(process, nil, 0) }
+    }
+
+    func pass(mapped: Set<UInt64>, until deadline: Int = .max) throws -> Outcome {
+        try ask(.array([.unsigned(UInt64(deadline))] + mapped.map { CBOR.unsigned($0) }))
+    }
+
+    func save() throws { _ = try ask(.null) }
+
+    private func ask(_ request: CBOR) throws -> Outcome {
+        try? stream.send(request.encoded())
+        let answer = try? CBOR(canonical: try stream.receive(atMost: 1 << 16))
+        if case .unsigned(let number)? = answer, let outcome = Outcome(rawValue: number) { return outcome }
+        if case .array(let parts)? = answer, parts.count == 2, case .text(let what) = parts[0],
+            case .text(let fix) = parts[1]
+        {
+            throw Complaint(what, fix: fix)
+        }
+        throw Complaint("the process that reads the volume has ended", fix: "see mesh check")
+    }
+
+    // MARK: The process itself
+
+    package static func run(_ words: [String]) -> Never {
+        do {
+            if words.count == 2, words[0] == "unpack" { try SnapshotUnpacking.run(words[1]) }
+            if words.count > 2, words[0] == "scan" {
+                serve(SnapshotScan(into: words[1], of: Array(words[2...])))
+            }
+            if words.first == "log" { try LiveCluster.serve(Array(words[1...])) }
+            exit(0)
+        } catch {
+            StandardError.write(Complaint(error).what + "\n")
+            exit(1)
+        }
+    }
+
+    private static func serve(_ scan: SnapshotScan) {
+        let stream = FrameStream(descriptor: STDIN_FILENO)
+        while let request = try? CBOR(canonical: try stream.receive(atMost: 16 << 20)) {
+            var answer = CBOR.unsigned(Outcome.same.rawValue)
+            do {
+                if case .array(let parts) = request, case .unsigned(let deadline)? = parts.first {
+                    var mapped: Set<UInt64> = []
+                    for case .unsigned(let inode) in parts.dropFirst() { mapped.insert(inode) }
+                    if try scan.pass(mapped: mapped, until: Int(clamping: deadline)) {
+                        answer = .unsigned(Outcome.changed.rawValue)
+                    }
+                } else {
+                    try scan.save()
+                }
+            } catch is SnapshotScan.Late {
+                answer = .unsigned(Outcome.late.rawValue)
+            } catch { answer = .array([.text(Complaint(error).what), .text(Complaint(error).fix)]) }
+            try? stream.send(answer.encoded())
+        }
+    }
+}

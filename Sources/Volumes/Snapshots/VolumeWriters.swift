@@ -1,0 +1,113 @@
+// The launches of this host that may write to some volumes, and their processes.
+
+import CLinuxShims
+import Glibc
+import HostSupport
+import Primitives
+import Workloads
+
+package struct VolumeWriters: Equatable {
+    /// Of `mesh-launch`.
+    package private(set) var launches: [pid_t] = []
+
+    /// - Parameters:
+    ///   - volumes: as `NAMESPACE/NAME`.
+    ///   - withReaders: whether launches count that mount them read-only.
+    package init(of volumes: [String], in paths: MeshPaths, withReaders: Bool = false) {
+        for name in entries(of: paths.instancesFolder) {
+            let folder = "\(paths.instancesFolder)/\(name)"
+            guard let record = try? FileContent.read(folder + "/launch", atMost: 4_096),
+                case .array(let parts)? = try? CBOR(canonical: record),
+                case .unsigned(let process)? = parts.first,
+                let bytes = try? FileContent.read(
+                    "\(folder)/\(MeshPaths.configurationName)", atMost: 16 << 20),
+                let configuration = try? WorkloadConfiguration(canonical: bytes)
+            else { continue }
+            let mounted = withReaders ? configuration.namedVolumes() : configuration.writtenVolumes
+            if mounted.contains(where: volumes.contains), VolumeWriters.isLocked(folder + "/launch") {
+                launches.append(pid_t(clamping: process))
+            }
+        }
+    }
+
+    /// Another number once any launch has begun or ended.
+    static func generation(_ paths: MeshPaths) -> [Int] {
+        var status = stat()
+        return stat(paths.instancesFolder, &status) == 0
+            ? [status.st_mtim.tv_sec, status.st_mtim.tv_nsec] : []
+    }
+
+    /// A launcher holds this lock for as long as it lives.
+    private static func isLocked(_ path: String) -> Bool {
+        let file = open(path, O_RDONLY | O_CLOEXEC)
+        defer { if file >= 0 { close(file) } }
+        return file >= 0 && flock(file, LOCK_SH | LOCK_NB) < 0
+    }
+
+    /// The programs and all that they have started, without mesh's own processes.
+    func processes() -> [pid_t] {
+        var found: [pid_t] = []
+        for launch in launches {
+            var rest = VolumeWriters.children(of: launch).filter { child in
+                VolumeWriters.lines("\(child)/status").contains {
+                    $0.hasPrefix("NSpid:") && $0.hasSuffix("\t1")
+                }
+            }
+            // Launcher and init, and their copies that haven't executed a program.
+            let own = ([launch] + rest).map { VolumeWriters.read("\($0)/cmdline") }
+            while let process = rest.popLast() {
+                if !own.contains(VolumeWriters.read("\(process)/cmdline")) { found.append(process) }
+                rest += VolumeWriters.children(of: process)
+            }
+        }
+        return found
+    }
+
+    /// Inode numbers of the files that they have mapped for writing. Such writes needn't change a file's times.
+    func mappedFiles() -> Set<UInt64> {
+        var inodes: Set<UInt64> = []
+        for process in processes() {
+            let maps = VolumeWriters.read("\(process)/maps")
+            maps.withUnsafeBytes { bytes in
+                guard var next = bytes.baseAddress, case let end = next + bytes.count else { return }
+                // `7f…-7f… rw-s 00000000 fe:00 1234 /path`.
+                while let hit = mesh_find(next, end - next, "w-s ", 4) {
+                    let rest = UnsafeRawBufferPointer(start: hit, count: min(64, end - hit))
+                    let fields = rest.split(separator: 32, maxSplits: 4)
+                    if fields.count > 3, let inode = UInt64(String(decoding: fields[3], as: UTF8.self)) {
+                        inodes.insert(inode)
+                    }
+                    next = hit + 4
+                }
+            }
+        }
+        return inodes
+    }
+
+    static func threads(of process: pid_t) -> [pid_t] {
+        entries(of: "/proc/\(process)/task").compactMap { pid_t($0) }
+    }
+
+    /// The letter that `ps` shows; nil where the thread is gone.
+    static func state(of thread: pid_t) -> Character? {
+        let line = read("\(thread)/stat").prefix(64)
+        guard let end = line.lastIndex(of: UInt8(ascii: ")")), end + 2 < line.count else { return nil }
+        return Character(UnicodeScalar(line[end + 2]))
+    }
+
+    private static func children(of process: pid_t) -> [pid_t] {
+        threads(of: process).flatMap { thread in
+            lines("\(process)/task/\(thread)/children").flatMap { $0.split(separator: " ") }.compactMap {
+                pid_t($0)
+            }
+        }
+    }
+
+    private static func lines(_ file: String) -> [Substring] {
+        String(decoding: read(file), as: UTF8.self).split(separator: "\n")
+    }
+
+    private static func read(_ file: String) -> [UInt8] {
+        (try? FileContent.read("/proc/" + file, atMost: 64 << 20)) ?? []
+    }
+}

@@ -1,0 +1,84 @@
+// What `mesh check` says of the copies and backups that services ask for.
+
+import HostClient
+import HostSupport
+import Placement
+import Workloads
+
+package enum VolumeChecks {
+    package static func findings(_ paths: MeshPaths) -> [Finding] {
+        let hostStatuses = ((try? DomainHosts.ofVolumes(paths)?.all()) ?? []).map(\.hostStatus)
+        let own = ImageHost.ownName(paths)
+        return volumesAside(paths)
+            + ((try? VolumeGroup.known(paths)) ?? []).flatMap { group -> [Finding] in
+                let volume = group.volumes[0]
+                let record =
+                    group.home.isEmpty || group.home == own
+                    ? VolumeRecords(paths: paths).record(of: volume)
+                    : hostStatuses.first { $0.host == group.home }?.details.record(of: volume)
+                return (group.copies > 1 ? [copies(group, hostStatuses, record?.trouble ?? "")] : [])
+                    + takeover(group, paths)
+                    + (group.backups.isEmpty ? [] : [backups(group, record?.backups ?? .init(), paths)])
+            }
+    }
+
+    private static func volumesAside(_ paths: MeshPaths) -> [Finding] {
+        let failures = LeftChanges.sweep(paths).map { Finding.bad("volumes", $0.what, fix: $0.fix) }
+        let names = KeptVolume.all(in: paths).map(\.title).filter { $0.contains("@") }
+        guard let first = names.first else { return failures }
+        let more = names.count > 1 ? " and \(names.count - 1) more are" : " is"
+        return failures + [
+            .note(
+                "volumes", "\(first)\(more) set aside, and no service has that data",
+                fix: "mesh volume backup reads such a volume, and mesh volume remove frees its room")
+        ]
+    }
+
+    private static func takeover(_ group: VolumeGroup, _ paths: MeshPaths) -> [Finding] {
+        guard group.takesOver, let report = try? TakeoverReport(group, DomainHosts.ofVolumes(paths)) else {
+            return []
+        }
+        let text = "\(group.title): \(report.text)"
+        return [report.isReady ? .ok("takeover", text) : .note("takeover", text, fix: report.fix)]
+    }
+
+    private static func copies(_ group: VolumeGroup, _ hostStatuses: [HostStatus], _ trouble: String)
+        -> Finding
+    {
+        let ages = hostStatuses.flatMap { hostStatus in
+            hostStatus.details.copies(of: group.volumes).map { "on \(hostStatus.host), \($0.age) old" }
+        }
+        let text = "\(group.title): " + (ages.isEmpty ? "none yet" : ages.joined(separator: "; "))
+        guard ages.count + 1 < group.copies || !trouble.isEmpty else { return .ok("copies", text) }
+        return .note(
+            "copies", text, fix: trouble.isEmpty ? "they need further hosts that may run it" : trouble)
+    }
+
+    private static func backups(_ group: VolumeGroup, _ noted: VolumeRecord.Backups, _ paths: MeshPaths)
+        -> Finding
+    {
+        let settings = group.backups.first ?? BackupSettings()
+        let state = noted.counting(for: settings)
+        func ago(_ time: UInt64) -> String {
+            time == 0 ? "never" : Amount.span(seconds: max(0, WallClock.now() - Int(time))) + " ago"
+        }
+        let text =
+            "\(group.title): made \(ago(state.time)), restored on trial \(ago(state.trialTime))"
+            + (BackupTrial.all(of: group, paths).isEmpty
+                ? ", without a start" : ", started from it \(ago(state.startTime))")
+        if !state.trouble.isEmpty { return .bad("backups", text, fix: state.trouble) }
+        // The next backup would find it, which may be a day later.
+        if state.hasRepository, settings.repository.hasPrefix("/"),
+            group.home.isEmpty || group.home == ImageHost.ownName(paths),
+            FileStatus(settings.repository + "/config") == nil,
+            let loss = try? BackupPlace(settings, of: group, paths).loss(nil)
+        {
+            return .bad("backups", text, fix: loss.description)
+        }
+        if settings.host == group.home {
+            return .note("backups", text, fix: "they are on its own home, \(group.home): name another place")
+        }
+        return state.time == 0
+            ? .note("backups", text, fix: "the first one is on its way") : .ok("backups", text)
+    }
+}

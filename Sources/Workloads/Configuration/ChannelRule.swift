@@ -1,0 +1,91 @@
+// An entry of `publishes` or `subscribes`: channels, and the workloads that hear of them or are listened to.
+
+import Identity
+import Primitives
+
+package struct ChannelRule: Hashable, Sendable {
+    /// As Redis writes patterns: `orders.*`.
+    package let channels: String
+    /// Nil: every workload of the own namespace.
+    package let peers: IdentityPattern?
+
+    package init(_ channels: String, peers: IdentityPattern? = nil) {
+        self.channels = channels
+        self.peers = peers
+    }
+
+    /// `orders.*`, or `orders.*@billing`. What stands behind the last `@` is a workload.
+    package init(
+        parsing text: String, namespace: String, trustDomain: String?
+    ) throws(ConfigurationError) {
+        var (channels, peers) = (text, IdentityPattern?.none)
+        if let place = text.lastIndex(of: "@") {
+            channels = String(text[..<place])
+            do throws(ConfigurationError) {
+                peers = try ConfigurationGrammar.pattern(
+                    String(text[text.index(after: place)...]), namespace: namespace, trustDomain: trustDomain)
+            } catch {
+                throw ConfigurationError(
+                    "\"\(text)\": \(error.what)",
+                    fix:
+                        "behind the last @ stands a workload; for channels with an @ of their own write \"\(text)@*\""
+                )
+            }
+        }
+        let count = channels.utf8.count
+        guard (1...Limits.channelPatternBytesMaximum).contains(count) else {
+            throw ConfigurationError(
+                count == 0 ? "\"\(text)\" names no channel" : "a pattern of channels has \(count) bytes",
+                fix: count == 0
+                    ? "write one, such as orders.new, or a pattern: \"orders.*\""
+                    : "write at most \(Limits.channelPatternBytesMaximum)")
+        }
+        if peers == IdentityPattern(namespace: .exactly(namespace), name: .any) { peers = nil }
+        (self.channels, self.peers) = (channels, peers)
+    }
+
+    package var spelling: String {
+        if let peers { return "\(channels)@\(peers)" }
+        return channels.contains("@") ? channels + "@*" : channels
+    }
+
+    /// Whether it is for `workload`, which isn't the own one: its replicas hear every channel.
+    package func covers(_ workload: WorkloadName, own: WorkloadName) -> Bool {
+        workload != own && (peers?.matches(workload) ?? (workload.namespace == own.namespace))
+    }
+
+    /// Where its workloads are looked for; nil for all namespaces.
+    package func namespace(own: WorkloadName) -> String? {
+        guard let peers else { return own.namespace }
+        if case .exactly(let name) = peers.namespace { return name }
+        return nil
+    }
+
+    /// What all of its channels begin with: their names up to the first `.`, `:` or `/`, or a whole name without
+    /// any; nil where a pattern leaves that open. Two rules whose parts differ have no channel in common.
+    package var firstPart: [UInt8]? {
+        let bytes = Array(channels.utf8)
+        for (index, byte) in bytes.enumerated() {
+            switch byte {
+            case UInt8(ascii: "*"), UInt8(ascii: "?"), UInt8(ascii: "["), UInt8(ascii: "\\"): return nil
+            case UInt8(ascii: "."), UInt8(ascii: ":"), UInt8(ascii: "/"): return Array(bytes[...index])
+            default: break
+            }
+        }
+        return bytes
+    }
+}
+
+extension WorkloadConfiguration {
+    package var hasChannels: Bool { !publishes.isEmpty || !subscribes.isEmpty }
+
+    /// The channels of `rules` that concern one other workload.
+    package func channels(of rules: [ChannelRule], for peer: WorkloadName) -> [String] {
+        rules.filter { $0.covers(peer, own: workload) }.map(\.channels)
+    }
+}
+
+extension Limits {
+    /// A pattern of `publishes` or `subscribes`.
+    package static let channelPatternBytesMaximum = 255
+}

@@ -1,0 +1,286 @@
+// What the values of a configuration must be to each other.
+
+import Identity
+import Primitives
+
+extension WorkloadConfiguration {
+    /// A value that contradicts another one of the configuration.
+    package struct Contradiction: Hashable, Sendable {
+        /// The key in the config file, and which of its entries.
+        package let key: String
+        package let index: Int
+        package let error: ConfigurationError
+    }
+
+    /// Everything that is wrong between the keys; empty for a configuration that can run. The launcher
+    /// asks again once its flags are added.
+    package func contradictions() -> [Contradiction] {
+        var found: [Contradiction] = []
+        found += repeated("serves", serves.map(\.description))
+        found += repeated("accepts", accepts.map(\.from.description))
+        found += repeated(
+            "calls", calls.map { call in call.target.description + (call.port.map { ":\($0)" } ?? "") })
+        found += repeated("egress", egress.map(\.spelling))
+        found += repeated("sockets", sockets)
+        found += repeated("listen", listen)
+        found += repeated("advertise", advertise)
+        found += foreignPorts()
+        found += publishedTwice()
+        found += publishedUncalled()
+        found += programsWithout()
+        found += withoutImage()
+        found += withoutTime()
+        found += withoutTag()
+        if let error = place.contradiction {
+            found.append(Contradiction(key: "instances", index: 0, error: error))
+        }
+        if let error = place.data.backup?.contradiction {
+            found.append(Contradiction(key: "backup", index: 0, error: error))
+        }
+        found += channelsWithout()
+        return found
+    }
+
+    /// What can be used, and hardly says what its writer thinks.
+    package func doubts() -> [Contradiction] {
+        var found: [Contradiction] = []
+        for (index, accept) in accepts.enumerated() {
+            guard case .exactly(let name) = accept.from.name,
+                ["all", "any", "anyone", "everybody", "everyone", "public"].contains(name)
+            else { continue }
+            found.append(
+                Contradiction(
+                    key: "accepts", index: index,
+                    error: ConfigurationError(
+                        "accepts names the one workload that is called \(name)",
+                        fix: "write \"*\" for all of the own namespace, or \"*/*\" for all there are")))
+        }
+        for (index, line) in egress.enumerated() {
+            guard let host = line.host,
+                ["all", "any", "anywhere", "everything", "external", "internet", "outside", "world"].contains(
+                    host)
+            else { continue }
+            found.append(
+                Contradiction(
+                    key: "egress", index: index,
+                    error: ConfigurationError(
+                        "egress names the one host that is called \(host)",
+                        fix: "write public for everything but private addresses")))
+        }
+        found += publishedPorts()
+        if consistency == .strong, place.count == .number(2) {
+            found.append(
+                Contradiction(
+                    key: "instances", index: 0,
+                    error: ConfigurationError(
+                        "a strong state of two instances stops while one of them is away",
+                        fix: "write 3, or run a witness on a third machine (consistency: witness)")))
+        }
+        if let telemetry, telemetry.base.hasSuffix("/v1/traces") {
+            found.append(
+                Contradiction(
+                    key: "otlp", index: 0,
+                    error: ConfigurationError(
+                        "otlp ends in /v1/traces, and spans are posted to \(telemetry.path)",
+                        fix: "leave /v1/traces out, which is added to it")))
+        }
+        return found
+    }
+
+    func repeated(_ key: String, _ entries: [String]) -> [Contradiction] {
+        var seen: Set<String> = []
+        var found: [Contradiction] = []
+        for (index, entry) in entries.enumerated() where !seen.insert(entry).inserted {
+            found.append(
+                Contradiction(
+                    key: key, index: index,
+                    error: ConfigurationError("\(key) names \(entry) twice", fix: "keep one of them")))
+        }
+        if entries.count > Limits.configurationListMaximum {
+            found.append(
+                Contradiction(
+                    key: key, index: Limits.configurationListMaximum,
+                    error: ConfigurationError(
+                        "\(key) has \(entries.count) entries",
+                        fix: "keep at most \(Limits.configurationListMaximum)")))
+        }
+        return found
+    }
+
+    /// What is wrong with several programs.
+    private func programsWithout() -> [Contradiction] {
+        var found = repeated("programs", programs.map(\.name))
+        func add(_ key: String, _ what: String, _ fix: String) {
+            found.append(Contradiction(key: key, index: 0, error: ConfigurationError(what, fix: fix)))
+        }
+        if programs.count > Limits.workloadProgramsMaximum {
+            add(
+                "programs", "there are \(programs.count) programs",
+                "keep \(Limits.workloadProgramsMaximum) at most")
+        }
+        let names = Set(programs.map(\.name))
+        for program in programs {
+            if program.command.isEmpty, !program.hasImage {
+                add(
+                    "programs", "the program \(program.name) has no command",
+                    "add command: [PROGRAM, ARGUMENT]")
+            }
+            if let need = program.needs.first(where: { !names.contains($0.name) || $0.name == program.name })
+            {
+                add(
+                    "programs", "\(program.name) needs \(need.name), which is none of the others",
+                    "correct its name")
+            }
+        }
+        if image.name.isEmpty, let program = programs.first(where: { !$0.hasImage }),
+            let other = programs.first(where: \.hasImage)
+        {
+            add(
+                "programs", "\(program.name) is a program of the host's, and \(other.name) one of an image",
+                "give \(program.name) an image, too, or all of them one by the workload's own key image")
+        }
+        if Need.circle(among: needsOfPrograms) != nil {
+            add(
+                "programs", "programs need each other, so that none could ever start",
+                "take one of these needs out")
+        }
+        if !programs.isEmpty, !command.isEmpty {
+            add("programs", "there are a command and programs", "make the command one of the programs")
+        }
+        if !["all", "any"].contains(ends), !programs.contains(where: { $0.name == ends }) {
+            let names = programs.map(\.name).joined(separator: ", ")
+            add(
+                "ends", "ends names \(ends), which is none of programs",
+                names.isEmpty ? "leave it out" : "write all, any or one of: \(names)")
+        }
+        return found
+    }
+
+    private var needsOfPrograms: [WorkloadName: [Need]] {
+        var needs: [WorkloadName: [Need]] = [:]
+        func name(_ text: String) -> WorkloadName? { try? WorkloadName(namespace: "default", name: text) }
+        for program in programs {
+            guard let own = name(program.name) else { continue }
+            needs[own] = program.needs.compactMap { need in
+                name(need.name).map { Need(workload: $0, condition: .started) }
+            }
+        }
+        return needs
+    }
+
+    private func withoutTime() -> [Contradiction] {
+        [("schedule", schedule), ("update", place.update)].filter { !$1.isSet && $1 != Schedule() }.map {
+            key, _ in
+            let error = ConfigurationError("\(key) names no time", fix: "add at: \"0 3 * * *\"")
+            return Contradiction(key: key, index: 0, error: error)
+        }
+    }
+
+    private func withoutTag() -> [Contradiction] {
+        guard place.update.isSet, images.allSatisfy({ $0.name.contains("@") }) else { return [] }
+        let error = ConfigurationError(
+            "update follows the tag of an image, and there is none",
+            fix: "write the image as nginx:1.27, without a digest; or leave update out")
+        return [Contradiction(key: "update", index: 0, error: error)]
+    }
+
+    /// What only an image's files have.
+    private func withoutImage() -> [Contradiction] {
+        guard image.name.isEmpty else { return [] }
+        var found: [Contradiction] = []
+        func add(_ key: String, _ error: ConfigurationError) {
+            found.append(Contradiction(key: key, index: 0, error: error))
+        }
+        if let refusal = user.hostRefusal { add("user", refusal) }
+        for case .path(let path, let target, _) in image.devices where target != path {
+            add(
+                "devices",
+                ConfigurationError(
+                    "a program of the host's finds \(path) where it is, and not at \(target)",
+                    fix: "write \(path) alone, or add image: NAME"))
+        }
+        for (key, isThere) in [
+            ("entrypoint", !image.entrypoint.isEmpty), ("volumes", !image.volumes.isEmpty),
+            ("hostname", !image.hostName.isEmpty && leader == nil),
+            ("capabilities", !image.capabilities.isEmpty),
+            ("read-only", image.isReadOnly),
+        ] where isThere {
+            add(
+                key,
+                ConfigurationError(
+                    "\(key) is for programs of an image, and there is none",
+                    fix: "add image: NAME, or leave \(key) out: a program of the host's sees the host's files"
+                ))
+        }
+        return found
+    }
+
+    private func publishedTwice() -> [Contradiction] {
+        var found =
+            publish.count > Limits.configurationListMaximum
+            ? repeated("publish", publish.map(\.spelling)) : []
+        for (index, publication) in publish.enumerated() {
+            guard let first = publish[..<index].first(where: { $0.collides(with: publication) }) else {
+                continue
+            }
+            found.append(
+                Contradiction(
+                    key: "publish", index: index,
+                    error: ConfigurationError(
+                        "publish names the host's port \(publication.port) twice, by \(first.spelling) and "
+                            + publication.spelling,
+                        fix: "give one of them another port or address")))
+        }
+        return found
+    }
+
+    private func foreignPorts() -> [Contradiction] {
+        // Without serves, the program's own sockets say it.
+        guard !serves.isEmpty, !serves.contains(.any) else { return [] }
+        let served = servedNumbers
+        var found: [Contradiction] = []
+        for (index, accept) in accepts.enumerated() {
+            for port in accept.ports where !served.contains(port) {
+                let known = Set(serves.map(\.port)).sorted().map(String.init).joined(separator: ", ")
+                found.append(
+                    Contradiction(
+                        key: "accepts", index: index,
+                        error: ConfigurationError(
+                            "accepts names port \(port), which serves doesn't list",
+                            fix: "add it to serves, or use one of: \(known)")))
+            }
+        }
+        return found
+    }
+}
+
+extension WorkloadConfiguration {
+    /// The keys in which `other` differs and that change as said.
+    package func keysChanged(
+        _ change: ConfigurationKey.Change, in other: WorkloadConfiguration
+    ) -> [String] {
+        ConfigurationKey.all.filter { $0.change == change && $0.differs(self, other) }.map(\.name)
+    }
+
+    /// The keys in which `other` differs and that can't change while the workload runs.
+    ///
+    /// - Parameter keepsState: there is a state already, whatever the keys say.
+    package func fixedKeysChanged(
+        in other: WorkloadConfiguration, keepsState: Bool = false
+    ) -> [String] {
+        // Without state, there is no `state.mesh` for channels that are new.
+        let begins = !keepsState && !hasState && other.hasState && consistency == other.consistency
+        return keysChanged(.fixed, in: other) + (begins ? ["the first of publishes and subscribes"] : [])
+            + (namesOfAddresses == other.namesOfAddresses ? [] : ["names"])
+    }
+
+    /// They stand in the program's /etc/hosts.
+    private var namesOfAddresses: [KnownName] {
+        names.filter { if case .address = $0.target { true } else { false } }
+    }
+
+    /// The keys in which `other` differs and that change live.
+    package func liveKeysChanged(in other: WorkloadConfiguration) -> [String] {
+        keysChanged(.live, in: other)
+    }
+}

@@ -1,0 +1,266 @@
+// The values of a workload's configuration, as text: one grammar for the config file (read by `mesh`)
+// and for its command-line twins (read by `mesh-launch`), which therefore can't drift apart.
+
+import Identity
+import Primitives
+
+/// A value that the configuration can't hold.
+package struct ConfigurationError: Error, Hashable, Sendable, CustomStringConvertible {
+    /// What is wrong, with the value.
+    package let what: String
+    /// What to write instead.
+    package let fix: String
+
+    package init(_ what: String, fix: String) {
+        self.what = what
+        self.fix = fix
+    }
+
+    package var description: String { "\(what); \(fix)" }
+}
+
+extension ServicePort {
+    /// `8080` or `8080/udp`, as on the command line.
+    package init(parsing text: String) throws(ConfigurationError) {
+        let parts = text.split(separator: "/", omittingEmptySubsequences: false)
+        let port = try ConfigurationGrammar.port(String(parts[0]))
+        guard parts.count <= 2 else {
+            throw ConfigurationError("\"\(text)\" is not a port", fix: "write 8080 or 8080/udp")
+        }
+        let flowProtocol = try ConfigurationGrammar.flowProtocol(parts.count == 2 ? String(parts[1]) : "tcp")
+        self.init(port, flowProtocol)
+    }
+}
+
+extension WorkloadConfiguration.User {
+    /// `auto`, `keep`, `root` or the name of a Unix user.
+    package init(parsing text: String) throws(ConfigurationError) {
+        if text == "auto" {
+            self = .automatic
+            return
+        }
+        // A number, or `user:group`, is for images alone, which `contradictions()` looks after.
+        let parts = text.split(separator: ":", omittingEmptySubsequences: false)
+        let isName =
+            parts.count <= 2
+            && parts.allSatisfy { part in
+                (1...32).contains(part.utf8.count) && part.utf8.first != UInt8(ascii: "-")
+                    && part.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || "_-.".utf8.contains($0) }
+            }
+        guard isName else { throw WorkloadConfiguration.User.refusal(text) }
+        self.init(spelling: text)
+    }
+
+    fileprivate static func refusal(_ text: String) -> ConfigurationError {
+        ConfigurationError(
+            "user \"\(text)\" is not the name of a Unix user",
+            fix: "write auto, keep, root or a user's name (not its number)")
+    }
+
+    /// What is wrong with it for a program of the host's; nil where nothing is.
+    var hostRefusal: ConfigurationError? {
+        guard case .named(let name) = self, let first = name.utf8.first else { return nil }
+        let isNumber = (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(first)
+        return isNumber || name.contains(":") ? WorkloadConfiguration.User.refusal(name) : nil
+    }
+}
+
+package enum ConfigurationGrammar {
+    /// 1 to 65,535 in decimal digits.
+    package static func port(_ text: String) throws(ConfigurationError) -> UInt16 {
+        guard let port = plainPort(text) else {
+            throw ConfigurationError("\"\(text)\" is not a port", fix: portFix(text))
+        }
+        return port
+    }
+
+    private static func plainPort(_ text: some StringProtocol) -> UInt16? {
+        guard text.utf8.allSatisfy({ (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) }) else {
+            return nil
+        }
+        return UInt16(text).flatMap { $0 > 0 ? $0 : nil }
+    }
+
+    /// What to write for forms of other tools: `8080/tcp`, `8000-8010`, `8080:80`.
+    private static func portFix(_ text: String) -> String {
+        func ports(_ separator: Character) -> [UInt16]? {
+            let parts = text.split(separator: separator, omittingEmptySubsequences: false).map(plainPort)
+            return parts.count > 1 && !parts.contains(nil) ? parts.compactMap { $0 } : nil
+        }
+        if ports("-") != nil { return "list each port, since a range isn't known" }
+        if let port = ports(":")?.last {
+            return "write \(port), if that is where the program listens, since no port becomes another"
+        }
+        let parts = text.split(separator: "/", omittingEmptySubsequences: false)
+        if parts.count == 2, let port = plainPort(parts[0]), FlowProtocol(named: parts[1].lowercased()) != nil
+        {
+            return "write \(port) alone, which is for tcp and udp alike"
+        }
+        return "use a number from 1 to 65535"
+    }
+
+    package static func flowProtocol(_ text: String) throws(ConfigurationError) -> FlowProtocol {
+        guard let flowProtocol = FlowProtocol(named: text.lowercased()) else {
+            throw ConfigurationError("protocol \"\(text)\" isn't known", fix: "use tcp or udp")
+        }
+        return flowProtocol
+    }
+
+    /// One of an enumeration's words, in any letter case.
+    ///
+    /// - Parameters:
+    ///   - key: what the word is the value of.
+    ///   - fix: the words that there are.
+    static func word<Word: RawRepresentable<String>>(
+        _ text: String, of key: String, fix: String
+    ) throws(ConfigurationError) -> Word {
+        guard let word = Word(rawValue: text.lowercased()) else {
+            throw ConfigurationError("\(key) \"\(text)\" isn't known", fix: fix)
+        }
+        return word
+    }
+
+    package static func datapath(_ text: String) throws(ConfigurationError) -> WorkloadConfiguration.Datapath
+    {
+        try word(text, of: "datapath", fix: "use auto, veth or slirp")
+    }
+
+    package static func consistency(
+        _ text: String
+    ) throws(ConfigurationError) -> WorkloadConfiguration.Consistency {
+        try word(text, of: "consistency", fix: "use strong, eventual, witness or none")
+    }
+
+    package static func replicas(_ text: String) throws(ConfigurationError) -> UInt64 {
+        guard let count = UInt64(text), 1...Limits.stateReplicasMaximum ~= count else {
+            throw ConfigurationError(
+                "replicas \"\(text)\" isn't a number from 1 to \(Limits.stateReplicasMaximum)",
+                fix: "three is usual")
+        }
+        return count
+    }
+
+    package static func fsync(_ text: String) throws(ConfigurationError) -> WorkloadConfiguration.State.Fsync
+    {
+        try word(text, of: "fsync", fix: "use always, interval or none")
+    }
+
+    package static func conditional(
+        _ text: String
+    ) throws(ConfigurationError) -> WorkloadConfiguration.State.Conditional {
+        try word(text, of: "conditional", fix: "use allow, warn or deny")
+    }
+
+    /// 1 to `Limits.versionBytesMaximum` bytes, without control characters.
+    package static func version(_ text: String) throws(ConfigurationError) -> String {
+        let count = text.utf8.count
+        guard (1...Limits.versionBytesMaximum).contains(count) else {
+            throw ConfigurationError(
+                count == 0 ? "the version is empty" : "the version has \(count) bytes",
+                fix: "use 1 to \(Limits.versionBytesMaximum) bytes")
+        }
+        guard text.unicodeScalars.allSatisfy({ $0.value >= 0x20 && !(0x7F...0x9F).contains($0.value) }) else {
+            throw ConfigurationError("the version holds a control character", fix: "use visible text")
+        }
+        return text
+    }
+
+    /// As `MeshNames.dashed` has it.
+    package static func namespace(_ text: String) throws(ConfigurationError) -> String {
+        let name = MeshNames.dashed(text)
+        guard WorkloadName.isLabel(name) else { throw label(text, "namespace") }
+        guard !name.hasPrefix("v--") else {
+            throw ConfigurationError(
+                "namespace \"\(name)\" begins with v--, which is reserved for versions in names",
+                fix: "choose another namespace")
+        }
+        return name
+    }
+
+    package static func workload(
+        namespace: String, name: String
+    ) throws(ConfigurationError) -> WorkloadName {
+        let namespace = try self.namespace(namespace)
+        guard WorkloadName.isLabel(MeshNames.dashed(name)) else { throw label(name, "workload") }
+        guard let workload = try? WorkloadName(namespace: namespace, name: MeshNames.dashed(name)) else {
+            throw ConfigurationError(
+                "the workload name \"\(name)\" is reserved", fix: "choose another name")
+        }
+        return workload
+    }
+
+    /// A literal address and port, for `listen` and `advertise`; returned as written.
+    package static func endpoint(
+        _ text: String, allowsAnyAddress: Bool
+    ) throws(ConfigurationError) -> String {
+        var fix = "write address:port, such as 192.0.2.7:7400 or [2001:db8::7]:7400"
+        let port = text.split(separator: ":").last.flatMap(plainPort)
+        if allowsAnyAddress, let port, [":\(port)", "*:\(port)", "\(port)"].contains(text) {
+            fix = "write 0.0.0.0:\(port) for all addresses"
+        } else if let port, text == "localhost:\(port)" {
+            fix = "write 127.0.0.1:\(port)"
+        }
+        let (host, _) = try hostAndPort(text, fix: fix)
+        guard NetworkLiteral.isAddress(host) else {
+            throw ConfigurationError("\"\(host)\" is not an address", fix: fix)
+        }
+        guard allowsAnyAddress || !NetworkLiteral.isUnspecified(host) else {
+            throw ConfigurationError(
+                "\"\(text)\" is an address that nobody can dial", fix: "advertise the host's own address")
+        }
+        return text
+    }
+
+    /// An absolute path of a unix socket, without `.` or `..`; also `unix:///run/x.sock`, and a folder's last slash.
+    package static func socketPath(_ written: String) throws(ConfigurationError) -> String {
+        var text = written.hasPrefix("unix:///") ? String(written.dropFirst("unix://".count)) : written
+        if text.hasSuffix("/") { text.removeLast() }
+        let parts = text.split(separator: "/", omittingEmptySubsequences: false).dropFirst()
+        guard text.hasPrefix("/"), text.utf8.count <= Limits.socketPathBytesMaximum,
+            !text.utf8.contains(0), parts.allSatisfy({ !$0.isEmpty && $0 != "." && $0 != ".." })
+        else {
+            throw ConfigurationError(
+                "\"\(written)\" is not the path of a unix socket",
+                fix: "write an absolute path without . and .., of at most "
+                    + "\(Limits.socketPathBytesMaximum) bytes")
+        }
+        return text
+    }
+
+    package static func hostAndPort(_ text: String, fix: String) throws(ConfigurationError) -> (
+        String, UInt16
+    ) {
+        guard let colon = text.lastIndex(of: ":") else {
+            throw ConfigurationError("\"\(text)\" has no port", fix: fix)
+        }
+        var host = String(text[..<colon])
+        let port = try port(String(text[text.index(after: colon)...]))
+        if host.hasPrefix("["), host.hasSuffix("]"), host.utf8.count > 2 {
+            host = String(host.dropFirst().dropLast())
+            guard NetworkLiteral.isIPv6(host) else {
+                throw ConfigurationError("\"\(host)\" is not an IPv6 address", fix: fix)
+            }
+        } else if host.utf8.contains(UInt8(ascii: ":")) {
+            throw ConfigurationError("\"\(text)\" is ambiguous", fix: "put an IPv6 address in [brackets]")
+        }
+        return (host, port)
+    }
+
+    /// To write `my-web` for `My_Web`; nil where no name comes of a text.
+    static func labelFix(_ text: String) -> String? {
+        let label = String(text.lowercased().map { "_. ".contains($0) ? "-" : $0 })
+        return WorkloadName.isLabel(label) ? "write \(label), since a name holds a-z, 0-9 and - alone" : nil
+    }
+
+    private static func label(_ text: String, _ what: String) -> ConfigurationError {
+        ConfigurationError(
+            "\(what) \"\(text)\" is not a DNS label",
+            fix: labelFix(text)
+                ?? "use 1 to \(Limits.nameBytesMaximum) of a-z, 0-9 and -, neither first nor last a -")
+    }
+}
+
+extension WorkloadConfiguration.Call {
+    /// As in the config: `default/web` or `default/web:8080`.
+    package var spelling: String { port.map { "\(target):\($0)" } ?? target.description }
+}

@@ -1,0 +1,93 @@
+// What `egress` opens beyond single hosts: networks, the host's own private ones, and all that is public.
+
+import Identity
+import Primitives
+
+/// Where an address lies, as the host's own kernel has it.
+package enum AddressPlace: Hashable, Sendable {
+    /// It is one of the host's own.
+    case host
+    /// In a network that the host is in.
+    case link
+    case elsewhere
+}
+
+package enum EgressAddresses: Hashable, Sendable, CustomStringConvertible {
+    /// A network; or, with all of its bits, one address.
+    case network(IPNetwork)
+    /// The private networks that the host is in.
+    case lan
+    /// All but the host itself, its links and private addresses.
+    case outside
+
+    package init(_ address: IPAddress) { self = .network(IPNetwork(address, address.isIPv4 ? 32 : 128)) }
+
+    /// Nil for more than one address.
+    package var single: IPAddress? {
+        guard case .network(let network) = self, network.length == (network.address.isIPv4 ? 32 : 128) else {
+            return nil
+        }
+        return network.address
+    }
+
+    /// Whether `address` is among these. A network never leads to the host itself, to what only the host may
+    /// ask, or inside the mesh: such an address has a line of its own, or none.
+    package func contains(_ address: IPAddress, at place: @autoclosure () -> AddressPlace) -> Bool {
+        if let single { return single == address }
+        guard let number = address.v4.map(IPv4Address.init(number:)), !number.isForHostAlone else {
+            return false
+        }
+        let reach = AddressReach(number)
+        return switch self {
+        case .network(let network): network.contains(address) && reach != .never && place() != .host
+        case .lan: reach == .inward && place() == .link
+        case .outside: reach == .outward && place() != .host
+        }
+    }
+
+    package var description: String {
+        switch self {
+        case .network(let network): network.description
+        case .lan: "lan"
+        case .outside: "public"
+        }
+    }
+}
+
+/// Addresses outside, and the ports on which they may be reached, by TCP and UDP.
+package struct EgressRange: Hashable, Comparable, Sendable, CustomStringConvertible {
+    package var addresses: EgressAddresses
+    package var ports: ClosedRange<UInt16>
+
+    package init(_ addresses: EgressAddresses, _ ports: ClosedRange<UInt16>) {
+        self.addresses = addresses
+        self.ports = ports
+    }
+
+    package init(_ endpoint: Endpoint) {
+        self.init(EgressAddresses(endpoint.address), endpoint.port...endpoint.port)
+    }
+
+    /// Nil for more than one address and one port.
+    package var endpoint: Endpoint? {
+        guard ports.count == 1, let address = addresses.single else { return nil }
+        return Endpoint(address, ports.lowerBound)
+    }
+
+    package func contains(_ endpoint: Endpoint, at place: @autoclosure () -> AddressPlace) -> Bool {
+        ports.contains(endpoint.port) && addresses.contains(endpoint.address, at: place())
+    }
+
+    package var description: String { "\(addresses):\(ports.spelledPorts)" }
+
+    package static func < (left: EgressRange, right: EgressRange) -> Bool {
+        left.description < right.description
+    }
+}
+
+extension ClosedRange<UInt16> {
+    package static var allPorts: ClosedRange<UInt16> { 1...65_535 }
+
+    /// `443` or `8000-8100`.
+    package var spelledPorts: String { count == 1 ? "\(lowerBound)" : "\(lowerBound)-\(upperBound)" }
+}

@@ -1,0 +1,179 @@
+// Where a workload may go outside the mesh, as text.
+
+import Identity
+import Primitives
+
+extension WorkloadConfiguration.Egress {
+    /// `public`, `lan`, a network, a name or an address; then, after a colon, a port, a range of them, or `*`.
+    /// Without these it is all ports. Also a URL that says no more than a host and a port.
+    ///
+    /// A host on one port that could never have an effect is read all the same: `futility` tells of it.
+    package init(parsing text: String) throws(ConfigurationError) {
+        let url = try WebAddress(parsing: text)?.endpoint
+        let plain = (url ?? text).lowercased()
+        if let error = WorkloadConfiguration.Egress.obstacle(toV6: plain, in: text) { throw error }
+        let (name, written) = try WorkloadConfiguration.Egress.split(plain)
+        let ports = try written.map { (ports) throws(ConfigurationError) in
+            try ConfigurationGrammar.ports(ports)
+        }
+        guard url == nil || ports != nil else {
+            throw ConfigurationError("\"\(text)\" has no port", fix: "write \(name):443, or its other port")
+        }
+        let place = try WorkloadConfiguration.Egress.place(name, in: text)
+        self.init(place, ports ?? .allPorts)
+        // What releases have read before is told of elsewhere, so that it goes on launching.
+        if let host, self.ports.count > 1,
+            let error = WorkloadConfiguration.Egress.obstacle(to: host, in: text)
+        {
+            throw error
+        }
+    }
+
+    /// What stands before the colon of the ports, and what behind it.
+    private static func split(_ text: String) throws(ConfigurationError) -> (String, ports: String?) {
+        if text.hasPrefix("["), let end = text.firstIndex(of: "]") {
+            let host = String(text[text.index(after: text.startIndex)..<end])
+            let rest = text[text.index(after: end)...]
+            guard NetworkLiteral.isIPv6(host) else {
+                throw ConfigurationError("\"\(host)\" is not an IPv6 address", fix: form)
+            }
+            guard rest.isEmpty || rest.hasPrefix(":") else {
+                throw ConfigurationError("\"\(text)\" has no port behind its address", fix: form)
+            }
+            return (host, rest.isEmpty ? nil : String(rest.dropFirst()))
+        }
+        guard let colon = text.lastIndex(of: ":") else { return (text, nil) }
+        let host = String(text[..<colon])
+        guard !host.contains(":") else {
+            throw ConfigurationError("\"\(text)\" is ambiguous", fix: "put an IPv6 address in [brackets]")
+        }
+        return (host, String(text[text.index(after: colon)...]))
+    }
+
+    private static func place(_ name: String, in text: String) throws(ConfigurationError) -> Place {
+        let host = name.hasSuffix(".") && name.utf8.count > 1 ? String(name.dropLast()) : name
+        switch host {
+        case "public": return .addresses(.outside)
+        case "lan": return .addresses(.lan)
+        case _ where host.contains("*"):
+            throw ConfigurationError(
+                "\"\(text)\" is more than one host",
+                fix: "list each name, as in api.example.com:443, or write public for all of them")
+        case _ where host.contains("/"): return try network(host, in: text)
+        default: break
+        }
+        guard NetworkLiteral.isAddress(host) || NetworkLiteral.isHostName(host) else {
+            throw ConfigurationError("\"\(host)\" is not a host name or address", fix: form)
+        }
+        guard host != "mesh", !host.hasSuffix(".mesh") else {
+            throw ConfigurationError(
+                "\"\(text)\" is inside the mesh, and egress is for hosts outside",
+                fix: "name the workload in calls")
+        }
+        return .host(host)
+    }
+
+    private static func network(_ name: String, in text: String) throws(ConfigurationError) -> Place {
+        let network = try IPNetwork(parsing: name)
+        guard network.address.isIPv4 else { throw onlyIPv4(text, "a network of IPv6") }
+        guard network.length < 32 else { return .host("\(network.address)") }
+        guard !closed.contains(where: { $0.length <= network.length && $0.contains(network.address) }) else {
+            throw ConfigurationError(
+                "\"\(text)\" holds no address that a network may lead to",
+                fix: "write one outside this host and its links, such as 10.0.0.0/8")
+        }
+        return .addresses(.network(network))
+    }
+
+    /// This host's own, its links, the mesh, and what is nobody's.
+    private static let closed = [
+        (0x0000_0000, 8), (0x7F00_0000, 8), (0xA9FE_0000, 16), (0xC612_0000, 15), (0xE000_0000, 3),
+    ].map { IPNetwork(IPAddress(v4: $0), $1) }
+
+    private static let form = "write name:port, such as api.example.com:443, or public, lan or 10.0.0.0/8"
+
+    private static func onlyIPv4(_ text: String, _ what: String) -> ConfigurationError {
+        ConfigurationError(
+            "\"\(text)\" is \(what), and the way out of the mesh has IPv4 alone",
+            fix: "write the host's name, or its IPv4 address")
+    }
+
+    /// An IPv6 address or network without the brackets that would tell its port.
+    private static func obstacle(toV6 plain: String, in text: String) -> ConfigurationError? {
+        guard let address = plain.split(separator: "/").first, NetworkLiteral.isIPv6(String(address)) else {
+            return nil
+        }
+        return obstacle(to: String(address), in: text)
+    }
+
+    /// Why a host can't be reached, whatever the configuration says; nil where it may be.
+    private static func obstacle(to host: String, in text: String) -> ConfigurationError? {
+        if NetworkLiteral.isOfHostItself(host) {
+            return ConfigurationError(
+                "\"\(text)\" is the workload itself, which can't reach the loopback of its host",
+                fix: """
+                    run that server as a workload and name it in calls, name its unix socket in sockets, or let it \
+                    listen on another address of the host and name that one
+                    """)
+        }
+        if NetworkLiteral.isIPv6(host) { return onlyIPv4(text, "an IPv6 address") }
+        guard let address = IPv4Address(host), AddressReach(address) == .never else { return nil }
+        guard !MeshRange.original.contains(address) else {
+            return ConfigurationError(
+                "\"\(text)\" is an address inside the mesh, and egress is for hosts outside",
+                fix: "name the workload in calls")
+        }
+        return ConfigurationError(
+            "\"\(text)\" is an address that nobody can dial", fix: "write the address of one host")
+    }
+}
+
+extension ConfigurationGrammar {
+    /// `443`, `8000-8100`, or `*` for all.
+    static func ports(_ text: String) throws(ConfigurationError) -> ClosedRange<UInt16> {
+        if text == "*" { return .allPorts }
+        let ends = text.split(separator: "-", omittingEmptySubsequences: false).map(String.init)
+        guard ends.count == 2 else {
+            let port = try port(text)
+            return port...port
+        }
+        let (first, last) = (try port(ends[0]), try port(ends[1]))
+        guard first <= last else {
+            throw ConfigurationError("\"\(text)\" ends before it begins", fix: "write \(last)-\(first)")
+        }
+        return first...last
+    }
+}
+
+/// A URL where a host and a port are wanted, as copied from a browser or a program's settings.
+struct WebAddress {
+    private let scheme: String
+    /// A host, and perhaps its port.
+    private let authority: String
+
+    /// Nil for what isn't a URL. One that says more than host and port is refused, since no more of it would hold.
+    init?(parsing text: String) throws(ConfigurationError) {
+        guard let mark = text.range(ofFirst: "://"), !text.hasPrefix("spiffe://") else { return nil }
+        scheme = text[..<mark.lowerBound].lowercased()
+        let rest = text[mark.upperBound...]
+        let end = rest.firstIndex { "/?#".contains($0) } ?? rest.endIndex
+        authority = String(rest[..<end].split(separator: "@").last ?? "")
+        guard !authority.isEmpty, rest[end...].isEmpty || rest[end...] == "/", rest[..<end] == authority[...]
+        else {
+            throw ConfigurationError(
+                "\"\(text)\" says more than a host and a port, and only these can be permitted",
+                fix: authority.isEmpty ? "write name:port" : "write \(endpoint)")
+        }
+    }
+
+    /// `host:port`, by the scheme's own port where the URL has none.
+    var endpoint: String {
+        let ports = ["http": 80, "ws": 80, "https": 443, "wss": 443]
+        let hasPort = authority.last != "]" && authority.contains(":")
+        guard !hasPort, let port = ports[scheme] else { return authority }
+        return "\(authority):\(port)"
+    }
+
+    /// A workload's name, and the port where the URL has one: `web.mesh:8080`.
+    var callee: String { authority }
+}

@@ -1,0 +1,84 @@
+// `names:`: what a workload calls others beside their names in the mesh.
+
+import Identity
+import Primitives
+
+package struct KnownName: Hashable, Sendable {
+    package enum Target: Hashable, Sendable {
+        case workload(WorkloadName)
+        /// A literal address, which `egress` has to let through.
+        case address(String)
+        /// Another name outside, likewise.
+        case host(String)
+        /// What questions for a service (SRV) are answered with.
+        case service(String, port: UInt16)
+    }
+
+    /// Lower case, without a last dot.
+    package var name: String
+    package var target: Target
+
+    package init(_ name: String, _ target: Target) {
+        self.name = name
+        self.target = target
+    }
+
+    package var spelling: String {
+        switch target {
+        case .workload(let workload): "\(name)=\(workload)"
+        case .address(let text), .host(let text): "\(name)=\(text)"
+        case .service(let host, let port): "\(name)=\(host):\(port)"
+        }
+    }
+}
+
+extension ConfigurationGrammar {
+    /// `database=db`, `database=shop/db`, `printer=192.0.2.7` or `mail=mail.example.com`.
+    package static func knownName(_ text: String, namespace: String) throws(ConfigurationError) -> KnownName {
+        guard let end = text.firstIndex(of: "=") else {
+            throw ConfigurationError("\"\(text)\" gives no name to anything", fix: "write {database: db}")
+        }
+        var name = text[..<end].lowercased()
+        if name.hasSuffix(".") { name.removeLast() }
+        let labels = name.split(separator: ".", omittingEmptySubsequences: false)
+        let isName =
+            name.utf8.count <= 253
+            && labels.allSatisfy { label in
+                (1...63).contains(label.utf8.count)
+                    && label.utf8.allSatisfy { NetworkLiteral.isAlphanumeric($0) || "-_".utf8.contains($0) }
+            }
+        guard isName, labels.last != "mesh", name != "localhost" else {
+            throw ConfigurationError(
+                "\"\(name)\" can't be another name for something",
+                fix: "use letters, digits, -, _ and dots, but neither localhost nor a name that ends in .mesh"
+            )
+        }
+        let target = String(text[text.index(after: end)...])
+        if NetworkLiteral.isAddress(target) { return KnownName(name, .address(target)) }
+        if labels[0].hasPrefix("_"), let colon = target.lastIndex(of: ":") {
+            let host = target[..<colon].lowercased()
+            guard NetworkLiteral.isHostName(host) else {
+                throw ConfigurationError(
+                    "\"\(host)\" is no host's name", fix: "write {_http._tcp.web: web:80}")
+            }
+            return KnownName(
+                name, .service(host, port: try port(String(target[target.index(after: colon)...]))))
+        }
+        if target.contains("."), NetworkLiteral.isHostName(target.lowercased()),
+            !target.lowercased().hasSuffix(".mesh")
+        {
+            return KnownName(name, .host(target.lowercased()))
+        }
+        let parts = target.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
+        guard parts.count <= 2 else {
+            throw ConfigurationError(
+                "\"\(target)\" is neither a workload nor an address",
+                fix: "write NAME, NAMESPACE/NAME, 192.0.2.7 or a host's whole name")
+        }
+        return KnownName(
+            name,
+            .workload(
+                try workload(namespace: parts.count == 2 ? parts[0] : namespace, name: parts[parts.count - 1])
+            ))
+    }
+}

@@ -1,0 +1,70 @@
+// What flags of mesh-launch said beside the config file, kept in the instance's folder: a reload puts them
+// over the file anew.
+
+import Identity
+import Primitives
+
+package struct LaunchFlags: Hashable, Sendable {
+    /// What the flags say, over an empty configuration.
+    @Boxed private var values: WorkloadConfiguration
+    /// The keys of one value that a flag gave.
+    private var given: Set<String> = []
+    /// Words stood after `--`.
+    package var givesCommand = false
+
+    package init() { values = LaunchFlags.empty }
+
+    /// Its name is never read.
+    private static let empty = WorkloadConfiguration(
+        workload: (try? WorkloadName(namespace: "default", name: "flags"))!)
+
+    /// Takes a flag's text over.
+    ///
+    /// - Parameter key: one with a flag, other than the workload's name and namespace.
+    package mutating func read(
+        _ text: String, of key: ConfigurationKey, _ names: ConfigurationNames
+    ) throws(ConfigurationError) {
+        try key.read(text, names, &values)
+        if !key.isList { given.insert(key.name) }
+    }
+
+    /// Single values stand before the file's; lists extend it.
+    package func extend(_ configuration: inout WorkloadConfiguration) {
+        // Most launches have a file alone, and building the table of keys takes a millisecond.
+        guard !given.isEmpty || values != LaunchFlags.empty else { return }
+        for key in LaunchFlags.keys where key.isList || given.contains(key.name) {
+            key.extend(values, &configuration)
+        }
+    }
+
+    /// The keys whose flags can stand beside a file.
+    private static var keys: [ConfigurationKey] {
+        ConfigurationKey.all.filter { $0.flag != nil && $0.form != .workload && $0.form != .namespace }
+    }
+}
+
+// MARK: - Canonical form
+
+extension LaunchFlags {
+    private static let command = "command"
+
+    /// The flags over an empty configuration, and which of its single values they gave.
+    package func encoded(of workload: WorkloadName) -> [UInt8] {
+        var values = values
+        values.workload = workload
+        var names = LaunchFlags.keys.map(\.name).filter(given.contains)
+        if givesCommand { names.append(LaunchFlags.command) }
+        return CBOR.array([.bytes(values.encoded()), .array(names.map { .text($0) })]).encoded()
+    }
+
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        guard case .array(let items) = try CBOR(canonical: bytes), items.count >= 2,
+            case .bytes(let encoded) = items[0], case .array(let names) = items[1]
+        else { throw .unexpected(field: "flags") }
+        self.init()
+        values = try WorkloadConfiguration(canonical: encoded)
+        values.workload = LaunchFlags.empty.workload
+        given = Set(LaunchFlags.keys.map(\.name).filter { names.contains(.text($0)) })
+        givesCommand = names.contains(.text(LaunchFlags.command))
+    }
+}

@@ -1,0 +1,361 @@
+// What launcher and sidecar say to each other, over the SOCK_SEQPACKET socket that the sidecar finds as
+// descriptor 3. One message a packet; descriptors ride beside it (SCM_RIGHTS).
+//
+// A launcher lives as long as its program, and its sidecars are those that are installed when they start. So either side may
+// be newer than the other, and passes over fields and messages that it doesn't know. The first release doesn't: it counts
+// the fields of messages 1 to 8, and its sidecar ends at a message that it doesn't know. So those eight keep the fields that
+// they have, and a launcher says what is new only to a sidecar that has said `speaks`.
+
+import Identity
+import Primitives
+
+/// What a launcher or a sidecar knows beyond the first messages. Each new one that matters to the other side is one more.
+package enum LaunchSpeech {
+    /// `LauncherMessage.kept` and `.dials`, with what the sidecar says to them.
+    package static let keeping: UInt64 = 1
+    /// `LauncherMessage.leave` and `.port`, with what the sidecar says to them.
+    package static let leaving: UInt64 = 2
+    /// `LauncherMessage.packets`, with what the sidecar says to it.
+    package static let judging: UInt64 = 3
+    /// `SidecarMessage.handsOver`.
+    package static let handingOver: UInt64 = 4
+    package static let own = handingOver
+
+    /// The value of a queued SIGTERM by which a runner asks a launcher to tell the callers first.
+    package static let leaveValue = 0x6C65_6176
+}
+
+/// From the launcher to the sidecar.
+package enum LauncherMessage: Hashable, Sendable {
+    /// First. The sidecar fetches its certificate meanwhile the namespaces are built.
+    case start(SidecarStart)
+    /// The namespaces are ready. Descriptors beside it, in this order: W, M (veth only), TAP (where
+    /// `hasTAP`).
+    case network(SidecarNetwork)
+    /// A socket of the host's that `publish` names, which comes beside it.
+    case published
+    /// The workload runs, under this process id of the host.
+    case workload(processID: Int32)
+    /// The workload has ended with this wait status, or never ran: close the flows and the records, exit.
+    case finish(waitStatus: Int32)
+    /// The answer to the sidecar's `speaks`.
+    case speaks(UInt64)
+    /// What an earlier sidecar had kept under this name, which comes beside it. All of them come before `network`.
+    case kept(String)
+    /// The workload's connections and datagrams that find no listener are held in M, and told by the descriptor beside it.
+    case dials
+    /// Pings, multicast and calls to the own address that find no listener are held in W, and told by the descriptor beside it.
+    case packets
+    /// The program is about to get its stop signal: tell the callers, and say `left`.
+    case leave
+    /// The answer to `openPort`: 0 and the socket beside it, or an errno.
+    case port(Publication, failure: Int32)
+    /// Something that a newer launcher says.
+    case unknown
+}
+
+/// From the sidecar to the launcher.
+package enum SidecarMessage: Hashable, Sendable {
+    /// Certificate at hand, name service and listeners open: the workload may run.
+    case ready
+    /// The sidecar can't serve this workload. The launcher prints the text and ends with 125.
+    case failed(String)
+    /// The certificate is due, and no node answers: start one.
+    case needsNode
+    /// Start the userland stack, in place of one that runs. Descriptors beside it: the stack's end of its
+    /// channel, and its log. The sidecar itself may execute nothing.
+    case startStack
+    /// End the userland stack, whatever it is doing.
+    case endStack
+    /// Start the process that runs scripts, in place of one that runs. Descriptors beside it: its end of its
+    /// channel, and its log.
+    case startScripts
+    /// End the process that runs scripts, whatever it is doing.
+    case endScripts
+    /// Start the state's process, in place of one that runs. Descriptors beside it: its end of its channel, its log,
+    /// the replica's folder, and the folder's lock.
+    case startState
+    /// End the state's process, whatever it is doing.
+    case endState
+    /// The workload was refused something that a line of its configuration would allow: for the person at
+    /// the terminal, where there is one.
+    case refused(String)
+    /// First, and once.
+    case speaks(UInt64)
+    /// Keep the descriptor beside it for the next sidecar, should this one be killed.
+    case keep(String)
+    /// It is needed no more.
+    case release(String)
+    /// Let the kernel go on with one that it holds, by its number.
+    case goOn(UInt32)
+    /// Let a packet that is held in W go on, or drop it.
+    case verdict(UInt32, passes: Bool)
+    /// All callers know that this instance leaves.
+    case left
+    /// A launch without a program needs the host's socket for this line of `publish`.
+    case openPort(Publication)
+    /// It needs no sockets but those of these lines.
+    case keepPorts([Publication])
+    /// A client of `mesh forward` wasn't served.
+    case clientRefused
+    /// A gateway accepts no more clients, and ends with its last one. The next one is to start beside it.
+    case handsOver
+    /// Something that a newer sidecar says.
+    case unknown
+}
+
+package struct SidecarStart: Hashable, Sendable {
+    /// Canonical form of the `WorkloadConfiguration`.
+    package var configuration: [UInt8]
+    package var instance: InstanceID
+    /// 1 at first, one more for each replacement of a sidecar under its workload.
+    package var incarnation: UInt64
+    package var runtimeFolder: String
+    package var stateFolder: String
+    package var configFolder: String
+    /// SHA-256 of the executable, where the launcher could read it.
+    package var executableDigest: [UInt8]?
+    /// What runs the executable, where it is a script.
+    package var interpreter: ScriptInterpreter?
+    /// The config file, for `mesh reload`; nil where only flags were given.
+    package var configurationPath: String?
+    /// `--join`: another instance of the name may run beside this one with another config.
+    package var joins: Bool
+    /// `--log-stderr`.
+    package var logsToStandardError: Bool
+    /// Where mesh-sidecar lies, for its own child processes.
+    package var executable: String
+
+    package init(
+        configuration: [UInt8], instance: InstanceID, incarnation: UInt64, runtimeFolder: String,
+        stateFolder: String, configFolder: String, executableDigest: [UInt8]?,
+        interpreter: ScriptInterpreter? = nil, configurationPath: String?, joins: Bool,
+        logsToStandardError: Bool, executable: String
+    ) {
+        self.configuration = configuration
+        self.instance = instance
+        self.incarnation = incarnation
+        self.runtimeFolder = runtimeFolder
+        self.stateFolder = stateFolder
+        self.configFolder = configFolder
+        self.executableDigest = executableDigest
+        self.interpreter = interpreter
+        self.configurationPath = configurationPath
+        self.joins = joins
+        self.logsToStandardError = logsToStandardError
+        self.executable = executable
+    }
+}
+
+package struct SidecarNetwork: Hashable, Sendable {
+    /// `veth` or `slirp`, never `auto`.
+    package var datapath: WorkloadConfiguration.Datapath
+    package var hasTAP: Bool
+    /// Both namespaces speak IPv6; on `veth` only.
+    package var hasIPv6: Bool
+    package init(datapath: WorkloadConfiguration.Datapath, hasTAP: Bool, hasIPv6: Bool) {
+        self.datapath = datapath
+        self.hasTAP = hasTAP
+        self.hasIPv6 = hasIPv6
+    }
+}
+
+/// How the userland stack's process is started: `mesh-sidecar userland-stack DATAPATH ADDRESS`.
+package enum StackLaunch {
+    package static let library = "libslirp.so.0"
+    /// The stack ends with this code if it can't load the library: EX_UNAVAILABLE.
+    package static let missingLibraryCode: Int32 = 69
+    package static let verb = "userland-stack"
+    package static let channelDescriptor: Int32 = 3
+    package static let tapDescriptor: Int32 = 4
+}
+
+/// How the process that runs scripts is started: `mesh-sidecar scripts`.
+package enum ScriptLaunch {
+    package static let verb = "scripts"
+    package static let channelDescriptor: Int32 = 3
+}
+
+/// How the state's process is started: `mesh-sidecar state`.
+package enum StateLaunch {
+    package static let verb = "state"
+    package static let channelDescriptor: Int32 = 3
+    package static let folderDescriptor: Int32 = 4
+    package static let lockDescriptor: Int32 = 5
+    /// An empty frame that the launcher writes to the channel. An earlier launcher closes the channel without it.
+    package static let receipt: [UInt8] = [0, 0, 0, 0]
+}
+
+// MARK: - Encoding: an array of kind and fields
+
+extension LauncherMessage {
+    package func encoded() -> [UInt8] {
+        switch self {
+        case .start(let start):
+            CBOR.array([
+                .unsigned(1), .bytes(start.configuration), .bytes(start.instance.bytes),
+                .unsigned(start.incarnation), .text(start.runtimeFolder), .text(start.stateFolder),
+                .text(start.configFolder), start.executableDigest.map { .bytes($0) } ?? .null,
+                start.configurationPath.map { .text($0) } ?? .null, .bool(start.joins),
+                .bool(start.logsToStandardError), .text(start.executable),
+                start.interpreter?.item ?? .null,
+            ]).encoded()
+        case .network(let network):
+            CBOR.array([
+                .unsigned(2), .text(network.datapath.rawValue), .bool(network.hasTAP),
+                .bool(network.hasIPv6),
+            ]).encoded()
+        case .workload(let processID):
+            CBOR.array([.unsigned(3), .unsigned(UInt64(UInt32(bitPattern: processID)))]).encoded()
+        case .finish(let status):
+            CBOR.array([.unsigned(4), .unsigned(UInt64(UInt32(bitPattern: status)))]).encoded()
+        case .published: CBOR.array([.unsigned(5)]).encoded()
+        case .speaks(let version): CBOR.array([.unsigned(6), .unsigned(version)]).encoded()
+        case .kept(let name): CBOR.array([.unsigned(7), .text(name)]).encoded()
+        case .dials: CBOR.array([.unsigned(8)]).encoded()
+        case .packets: CBOR.array([.unsigned(105)]).encoded()
+        case .leave: CBOR.array([.unsigned(70)]).encoded()
+        case .port(let line, let failure):
+            CBOR.array([.unsigned(71), line.item, .unsigned(UInt64(UInt32(bitPattern: failure)))]).encoded()
+        case .unknown: CBOR.array([.unsigned(0)]).encoded()
+        }
+    }
+
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        guard case .array(let parts) = try CBOR(canonical: bytes), case .unsigned(let kind)? = parts.first
+        else {
+            throw .unexpected(field: "launcher message")
+        }
+        switch (kind, parts.count) {
+        case (1, 13...): self = .start(try SidecarStart(parts: parts))
+        case (2, 4...):
+            guard case .text(let name) = parts[1], case .bool(let hasTAP) = parts[2],
+                case .bool(let hasIPv6) = parts[3],
+                let datapath = WorkloadConfiguration.Datapath(rawValue: name), datapath != .auto
+            else { throw .unexpected(field: "network") }
+            self = .network(SidecarNetwork(datapath: datapath, hasTAP: hasTAP, hasIPv6: hasIPv6))
+        case (3, 2...):
+            self = .workload(processID: try LauncherMessage.signed(parts[1], "processID"))
+        case (4, 2...):
+            self = .finish(waitStatus: try LauncherMessage.signed(parts[1], "waitStatus"))
+        case (5, _): self = .published
+        case (6, 2...):
+            guard case .unsigned(let version) = parts[1] else { throw .unexpected(field: "version") }
+            self = .speaks(version)
+        case (7, 2...):
+            guard case .text(let name) = parts[1] else { throw .unexpected(field: "name") }
+            self = .kept(name)
+        case (8, _): self = .dials
+        case (105, _): self = .packets
+        case (70, _): self = .leave
+        case (71, 3...):
+            self = .port(try Publication(parts[1]), failure: try LauncherMessage.signed(parts[2], "failure"))
+        case (1...7, _), (71, _): throw .unexpected(field: "launcher message")
+        default: self = .unknown
+        }
+    }
+
+    private static func signed(_ item: CBOR, _ field: String) throws(CBORError) -> Int32 {
+        guard case .unsigned(let value) = item, let bits = UInt32(exactly: value) else {
+            throw .unexpected(field: field)
+        }
+        return Int32(bitPattern: bits)
+    }
+}
+
+extension SidecarStart {
+    fileprivate init(parts: [CBOR]) throws(CBORError) {
+        guard case .bytes(let configuration) = parts[1], case .bytes(let id) = parts[2],
+            let instance = InstanceID(id), case .unsigned(let incarnation) = parts[3],
+            case .text(let runtime) = parts[4], case .text(let state) = parts[5],
+            case .text(let config) = parts[6], case .bool(let joins) = parts[9],
+            case .bool(let logs) = parts[10], case .text(let executable) = parts[11]
+        else { throw .unexpected(field: "start") }
+        var digest: [UInt8]?
+        if case .bytes(let bytes) = parts[7] { digest = bytes }
+        var path: String?
+        if case .text(let text) = parts[8] { path = text }
+        self.init(
+            configuration: configuration, instance: instance, incarnation: incarnation,
+            runtimeFolder: runtime, stateFolder: state, configFolder: config, executableDigest: digest,
+            interpreter: parts[12] == .null ? nil : try ScriptInterpreter(parts[12]),
+            configurationPath: path, joins: joins, logsToStandardError: logs, executable: executable)
+    }
+}
+
+extension SidecarMessage {
+    package func encoded() -> [UInt8] {
+        let parts: [CBOR] =
+            switch self {
+            case .ready: [.unsigned(1)]
+            case .failed(let why): [.unsigned(2), .text(why)]
+            case .needsNode: [.unsigned(3)]
+            case .startStack: [.unsigned(4)]
+            case .endStack: [.unsigned(5)]
+            case .startScripts: [.unsigned(6)]
+            case .endScripts: [.unsigned(7)]
+            case .refused(let what): [.unsigned(8), .text(what)]
+            case .speaks(let version): [.unsigned(9), .unsigned(version)]
+            case .keep(let name): [.unsigned(10), .text(name)]
+            case .release(let name): [.unsigned(11), .text(name)]
+            case .goOn(let number): [.unsigned(12), .unsigned(UInt64(number))]
+            case .verdict(let number, let passes): [.unsigned(105), .unsigned(UInt64(number)), .bool(passes)]
+            case .left: [.unsigned(70)]
+            case .openPort(let line): [.unsigned(71), line.item]
+            case .keepPorts(let lines): [.unsigned(72)] + lines.map(\.item)
+            case .clientRefused: [.unsigned(73)]
+            case .handsOver: [.unsigned(130)]
+            case .startState: [.unsigned(140)]
+            case .endState: [.unsigned(141)]
+            case .unknown: [.unsigned(0)]
+            }
+        return CBOR.array(parts).encoded()
+    }
+
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        guard case .array(let parts) = try CBOR(canonical: bytes), case .unsigned(let kind)? = parts.first
+        else {
+            throw .unexpected(field: "sidecar message")
+        }
+        switch kind {
+        case 1: self = .ready
+        case 2: self = .failed(try SidecarMessage.text(parts))
+        case 3: self = .needsNode
+        case 4: self = .startStack
+        case 5: self = .endStack
+        case 6: self = .startScripts
+        case 7: self = .endScripts
+        case 8: self = .refused(try SidecarMessage.text(parts))
+        case 9: self = .speaks(try SidecarMessage.number(parts))
+        case 10: self = .keep(try SidecarMessage.text(parts))
+        case 11: self = .release(try SidecarMessage.text(parts))
+        case 12: self = .goOn(UInt32(truncatingIfNeeded: try SidecarMessage.number(parts)))
+        case 105:
+            let number = UInt32(truncatingIfNeeded: try SidecarMessage.number(parts))
+            self = .verdict(number, passes: parts.dropFirst(2).first == .bool(true))
+        case 70: self = .left
+        case 71: self = .openPort(try Publication(parts.last ?? .null))
+        case 72:
+            self = .keepPorts(try parts.dropFirst().map { (item) throws(CBORError) in try Publication(item) })
+        case 73: self = .clientRefused
+        case 130: self = .handsOver
+        case 140: self = .startState
+        case 141: self = .endState
+        default: self = .unknown
+        }
+    }
+
+    private static func text(_ parts: [CBOR]) throws(CBORError) -> String {
+        guard parts.count > 1, case .text(let text) = parts[1] else {
+            throw .unexpected(field: "sidecar message")
+        }
+        return text
+    }
+
+    private static func number(_ parts: [CBOR]) throws(CBORError) -> UInt64 {
+        guard parts.count > 1, case .unsigned(let number) = parts[1] else {
+            throw .unexpected(field: "sidecar message")
+        }
+        return number
+    }
+}

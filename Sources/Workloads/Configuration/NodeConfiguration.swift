@@ -1,0 +1,233 @@
+// A node's configuration, and its canonical form: what `mesh config compile-node` writes, and mesh-node
+// runs by.
+
+import Identity
+import Primitives
+
+package struct NodeConfiguration: Hashable, Sendable {
+    /// `address:port` where nodes of other hosts may connect; empty: none may.
+    package var listen: [String]
+    /// `address:port` under which others know this node. A seed of the same name is left out, so that
+    /// all hosts may share one list of seeds.
+    package var advertise: [String]
+    /// `host:port` of nodes to be connected to, always.
+    package var seeds: [String]
+    /// By what else hosts of the domain are found: of `Discovery`.
+    package var discover: [String]
+    /// Whether, and how fast, calls between other hosts go through this one: of `Relaying`; one entry, or none.
+    package var relay: [String]
+    /// `host:port` of nodes of BitTorrent's hash table, by which the search on the internet begins; empty: the usual ones.
+    package var bootstrap: [String]
+    /// Where this host stands: one entry, or none.
+    package var zone: [String]
+
+    package init(
+        listen: [String] = [], advertise: [String] = [], seeds: [String] = [], discover: [String] = [],
+        relay: [String] = [], bootstrap: [String] = [], zone: [String] = []
+    ) {
+        self.listen = listen
+        self.advertise = advertise
+        self.seeds = seeds
+        self.discover = discover
+        self.relay = relay
+        self.bootstrap = bootstrap
+        self.zone = zone
+    }
+
+    package enum Discovery: String, CaseIterable, Sendable {
+        /// Hosts are connected to wherever they have said that they are.
+        case hosts
+        /// Hosts of one local network greet each other there.
+        case lan
+        /// Hosts leave their addresses in BitTorrent's hash table.
+        case internet
+
+        /// What `mesh invite` and `mesh join` write: the internet is asked only where somebody has said so.
+        package static let usual = [Discovery.hosts, .lan]
+    }
+
+    /// Whether calls between other hosts may go through this one.
+    package enum Relaying: Hashable, Sendable {
+        case off
+        case unlimited
+        /// Bytes a second, of all together.
+        case limited(UInt64)
+    }
+
+    package var relaying: Relaying {
+        switch relay.last {
+        case nil, "on": .unlimited
+        case "off": .off
+        case let rate?: .limited(UInt64(ConfigurationGrammar.bytes(rate) ?? 0))
+        }
+    }
+
+    package func discovers(by way: Discovery) -> Bool { discover.contains(way.rawValue) }
+
+    /// Those that aren't this node itself.
+    package var otherSeeds: [String] {
+        seeds.filter { !listen.contains($0) && !advertise.contains($0) }
+    }
+}
+
+// MARK: - Canonical form
+
+extension NodeConfiguration {
+    private enum Key {
+        static let schema: UInt64 = 0
+        static let listen: UInt64 = 1
+        static let advertise: UInt64 = 2
+        static let seeds: UInt64 = 3
+        static let discover: UInt64 = 4
+        static let relay: UInt64 = 5
+        static let bootstrap: UInt64 = 6
+        static let zone: UInt64 = 7
+    }
+
+    package static let schema: UInt64 = 1
+
+    package func encoded() -> [UInt8] {
+        var fields = CBORFields()
+        fields[Key.schema] = .unsigned(NodeConfiguration.schema)
+        fields[Key.listen] = .array(listen.map { .text($0) })
+        fields[Key.advertise] = .array(advertise.map { .text($0) })
+        fields[Key.seeds] = .array(seeds.map { .text($0) })
+        fields[Key.discover] = discover.isEmpty ? nil : .array(discover.map { .text($0) })
+        fields[Key.relay] = relay.isEmpty ? nil : .array(relay.map { .text($0) })
+        fields[Key.bootstrap] = bootstrap.isEmpty ? nil : .array(bootstrap.map { .text($0) })
+        fields[Key.zone] = zone.isEmpty ? nil : .array(zone.map { .text($0) })
+        return fields.item.encoded()
+    }
+
+    /// Reads the canonical form; any failure names the field.
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        let fields = try CBORFields(try CBOR(canonical: bytes), of: "node configuration")
+        guard try fields.unsigned(Key.schema, "mesh") == NodeConfiguration.schema else {
+            throw .unexpected(field: "mesh")
+        }
+        listen = try fields.texts(Key.listen, "listen")
+        advertise = try fields.texts(Key.advertise, "advertise")
+        seeds = try fields.texts(Key.seeds, "seeds")
+        discover = fields[Key.discover] == nil ? [] : try fields.texts(Key.discover, "discover")
+        relay = fields[Key.relay] == nil ? [] : try fields.texts(Key.relay, "relay")
+        bootstrap = fields[Key.bootstrap] == nil ? [] : try fields.texts(Key.bootstrap, "bootstrap")
+        zone = fields[Key.zone] == nil ? [] : try fields.texts(Key.zone, "zone")
+        for (list, name) in [
+            (listen, "listen"), (advertise, "advertise"), (seeds, "seeds"), (discover, "discover"),
+            (relay, "relay"), (bootstrap, "bootstrap"), (zone, "zone"),
+        ] {
+            guard list.count <= Limits.nodeSeedsMaximum else { throw .unexpected(field: name) }
+        }
+    }
+}
+
+// MARK: - Keys
+
+/// A list of the node's config file.
+package struct NodeConfigurationKey: Sendable {
+    package let name: String
+    package let place: any WritableKeyPath<NodeConfiguration, [String]> & Sendable
+    /// One entry.
+    package let example: String
+    /// For docs/CONFIGURATION.md.
+    package let explanation: String
+    /// Returns a text as it is kept, or says what is wrong with it.
+    package let read: @Sendable (String) throws(ConfigurationError) -> String
+
+    package static let all = [
+        NodeConfigurationKey(
+            name: "listen", place: \.listen, example: "0.0.0.0:7400",
+            explanation: "Where the nodes of other hosts may connect; without it, none may.",
+            read: { (text) throws(ConfigurationError) in
+                try ConfigurationGrammar.endpoint(text, allowsAnyAddress: true)
+            }),
+        NodeConfigurationKey(
+            name: "advertise", place: \.advertise, example: "192.0.2.7:7400",
+            explanation: """
+                The addresses under which others know this node. A seed of the same name is passed over, so that all \
+                hosts may share one file.
+                """,
+            read: { (text) throws(ConfigurationError) in
+                try ConfigurationGrammar.endpoint(text, allowsAnyAddress: false)
+            }),
+        NodeConfigurationKey(
+            name: "seeds", place: \.seeds, example: "node-b.example.com:7400",
+            explanation: """
+                The nodes that this one connects to, and stays connected with; beyond 20 hosts while it has few other neighbours.
+                """,
+            read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.seed(text) }),
+        NodeConfigurationKey(
+            name: "discover", place: \.discover, example: "hosts",
+            explanation: """
+                Further ways in which this node finds others: `hosts` connects to every host of the domain where it has said that \
+                it is, so that they know each other when a seed ends. `lan` announces this host on the local network by multicast, so that \
+                they find each other when addresses have changed. `mesh invite` and `mesh join` write these two. `internet` also leaves \
+                this host's address in BitTorrent's public DHT, and looks for the others there: see \
+                [HOSTS.md](HOSTS.md#over-the-internet).
+                """,
+            read: { (text) throws(ConfigurationError) in
+                let way: NodeConfiguration.Discovery = try ConfigurationGrammar.word(
+                    text, of: "discover", fix: "use hosts, lan or internet, or leave it out")
+                return way.rawValue
+            }),
+        NodeConfigurationKey(
+            name: "relay", place: \.relay, example: "10MB",
+            explanation: """
+                Whether calls between other hosts, of which neither can connect to the other, may go through this one: `on` \
+                (the default), `off`, or a limit in bytes a second for all of them together.
+                """,
+            read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.relay(text) }),
+        NodeConfigurationKey(
+            name: "bootstrap", place: \.bootstrap, example: "dht.example.com:6881",
+            explanation: """
+                With `discover: internet`: the DHT nodes that are asked first. Without this line these are \
+                the usual public ones.
+                """,
+            read: { (text) throws(ConfigurationError) in try ConfigurationGrammar.seed(text) }),
+        NodeConfigurationKey(
+            name: "zone", place: \.zone, example: "eu-west-1a",
+            explanation: """
+                Where this host stands: a building, a provider's zone. Callers prefer instances of their own zone to those \
+                of others. Without this line it is the zone that `mesh hosts label HOST zone=eu-west-1a` sets.
+                """,
+            read: { (text) throws(ConfigurationError) in try Zone(parsing: text).name }),
+    ]
+}
+
+extension ConfigurationGrammar {
+    /// `on`, `off`, or a rate: `10MB`, `10 MB/s`; returned as `NodeConfiguration.relaying` reads it.
+    static func relay(_ text: String) throws(ConfigurationError) -> String {
+        let word = text.lowercased()
+        if ["on", "yes", "true"].contains(word) { return "on" }
+        if ["off", "no", "false"].contains(word) { return "off" }
+        let fix = "write on, off, or a number of bytes a second, such as 10MB"
+        let rate = word.hasSuffix("/s") ? String(text.dropLast(2)) : text
+        guard let bytes = bytes(rate) else {
+            throw ConfigurationError("\"\(text)\" is neither on, off nor an amount", fix: fix)
+        }
+        guard bytes >= Double(Limits.relayRateMinimum), bytes < Double(1 << 50) else {
+            throw ConfigurationError(
+                "\"\(text)\" is too low a rate for calls", fix: "write 64KB at least, or off")
+        }
+        return rate
+    }
+
+    /// `name:port`, `192.0.2.7:port` or `[2001:db8::7]:port`; returned as written.
+    package static func seed(_ text: String) throws(ConfigurationError) -> String {
+        let fix = "write host:port, such as node-b.example.com:7400"
+        let (host, _) = try hostAndPort(text, fix: fix)
+        let isAddress = NetworkLiteral.isAddress(host)
+        guard isAddress || NetworkLiteral.isHostName(host.lowercased()) else {
+            throw ConfigurationError("\"\(host)\" is not a host name or address", fix: fix)
+        }
+        guard !isAddress || !NetworkLiteral.isUnspecified(host) else {
+            throw ConfigurationError("\"\(text)\" is an address that nobody can dial", fix: fix)
+        }
+        return text
+    }
+}
+
+extension Limits {
+    /// Bytes a second that a relay may be limited to.
+    package static let relayRateMinimum: UInt64 = 64 << 10
+}

@@ -1,0 +1,237 @@
+// A port of the host that leads to the workload, or through it to a callee: a line of `publish`.
+
+import Identity
+import Primitives
+
+package struct Publication: Hashable, Sendable {
+    /// How the program is told of the client, before the client's own bytes.
+    package enum ProxyHeader: UInt8, Hashable, Sendable { case none, v1, v2 }
+
+    /// Of the host; nil for all it has.
+    package var address: IPAddress?
+    /// The host's port, and its protocol.
+    package var port: ServicePort
+    /// Where the program listens.
+    package var target: UInt16
+    /// Whose connections are taken; empty for everybody's.
+    package var from: [IPNetwork] = []
+    package var header = ProxyHeader.none
+    /// Clients are proxies themselves, and say by a header for whom they speak.
+    package var expectsHeader = false
+    /// The workload whose port `target` is; nil for this one.
+    package var callee: WorkloadName?
+    /// Whether `mesh forward` opened it. Its clients count as the user, and not as clients from outside.
+    package var isForwarded = false
+
+    package init(
+        address: IPAddress? = nil, port: ServicePort, target: UInt16, callee: WorkloadName? = nil
+    ) {
+        self.callee = callee
+        self.address = address
+        self.port = port
+        self.target = target
+    }
+
+    /// `443:8443`, as the configuration has it without its options.
+    package var spelling: String {
+        let host = address.map { $0.isIPv4 ? "\($0):" : "[\($0)]:" } ?? ""
+        let ports = port.port == target && callee == nil ? "\(target)" : "\(port.port):\(destination)"
+        return host + ports + (port.protocol == .udp ? "/udp" : "")
+    }
+
+    /// The spelling with its options, as `--publish` takes it.
+    package var text: String {
+        spelling + from.map { ",from=\($0)" }.joined() + (header == .none ? "" : ",proxy=\(header)")
+            + (expectsHeader ? ",accept-proxy" : "")
+    }
+
+    private var destination: String { callee.map { "\($0):\(target)" } ?? "\(target)" }
+
+    /// Whether one socket of the host serves both.
+    package func hasSocket(of other: Publication) -> Bool { port == other.port && address == other.address }
+
+    /// Whether the two want one and the same port of the host.
+    package func collides(with other: Publication) -> Bool {
+        port == other.port && (address == nil || other.address == nil || address == other.address)
+    }
+}
+
+extension WorkloadConfiguration {
+    /// Whether clients from outside may come by their own addresses, which UDP's never do.
+    package var hasDoor: Bool {
+        publish.contains { $0.port.protocol == .tcp && $0.callee == nil } || gatewayRule != nil
+    }
+}
+
+// MARK: - Text
+
+extension Publication {
+    private static let form =
+        "write 8080, 443:8443 or 127.0.0.1:80:8080: the host's port first, then the program's"
+
+    /// `[ADDRESS:][PORT:[WORKLOAD:]]PORT[/udp][,from=NETWORK][,proxy=v1|v2][,accept-proxy]`
+    ///
+    /// - Parameter namespace: of a workload that names none.
+    package init(parsing text: String, namespace: String = "default") throws(ConfigurationError) {
+        let parts = text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
+        var place = parts[0]
+        var flowProtocol = FlowProtocol.tcp
+        let callee = try Publication.takeCallee(from: &place, namespace)
+        if let slash = place.lastIndex(of: "/") {
+            flowProtocol = try ConfigurationGrammar.flowProtocol(String(place[place.index(after: slash)...]))
+            place = String(place[..<slash])
+        }
+        let (address, ports) = try Publication.split(place)
+        guard let last = ports.last, ports.count <= 2 else {
+            throw ConfigurationError("\"\(text)\" is no port to publish", fix: Publication.form)
+        }
+        self.init(
+            address: address, port: ServicePort(try ConfigurationGrammar.port(ports[0]), flowProtocol),
+            target: try ConfigurationGrammar.port(last), callee: callee)
+        for option in parts.dropFirst() { try take(option) }
+        guard flowProtocol == .tcp || header == .none && !expectsHeader else {
+            throw ConfigurationError(
+                "\"\(text)\" wants the PROXY protocol over UDP", fix: "leave proxy out, or publish a TCP port"
+            )
+        }
+    }
+
+    /// Removes the name that stands between two ports.
+    private static func takeCallee(
+        from place: inout String, _ namespace: String
+    ) throws(ConfigurationError) -> WorkloadName? {
+        var parts = place.split(separator: ":", omittingEmptySubsequences: false)
+        guard parts.count >= 3, UInt16(parts[parts.count - 3]) != nil,
+            case let word = parts[parts.count - 2], word.contains(where: { !$0.isNumber }),
+            !word.contains("]"), !parts[parts.count - 1].contains("]")
+        else { return nil }
+        parts.remove(at: parts.count - 2)
+        place = parts.joined(separator: ":")
+        let names = word.split(separator: "/", maxSplits: 1, omittingEmptySubsequences: false)
+        return try ConfigurationGrammar.workload(
+            namespace: names.count == 2 ? String(names[0]) : namespace, name: String(names[names.count - 1]))
+    }
+
+    /// The address, where there is one, and the texts of the ports.
+    private static func split(
+        _ place: String
+    ) throws(ConfigurationError) -> (address: IPAddress?, ports: [String]) {
+        var rest = place
+        var address: IPAddress?
+        if place.hasPrefix("["), let end = place.firstIndex(of: "]") {
+            let host = String(place[place.index(after: place.startIndex)..<end])
+            guard let literal = IPAddress(literal: host) else {
+                throw ConfigurationError("\"\(host)\" is not an address", fix: form)
+            }
+            address = literal
+            rest = String(place[place.index(after: end)...])
+            guard rest.hasPrefix(":") else {
+                throw ConfigurationError("\"\(place)\" has no port", fix: form)
+            }
+            rest.removeFirst()
+        }
+        var ports = rest.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
+        if address == nil, ports.count > 1, ports.count <= 3,
+            ports[0].contains(".") || ports[0] == "localhost"
+        {
+            let host = ports.removeFirst()
+            guard let literal = IPAddress(literal: host == "localhost" ? "127.0.0.1" : host) else {
+                throw ConfigurationError("\"\(host)\" is not an address", fix: form)
+            }
+            address = literal
+        } else if address == nil, ports.count == 3, ports[0] == "*" || ports[0].isEmpty {
+            ports.removeFirst()
+        } else if address == nil, ports.count > 3 {
+            throw ConfigurationError("\"\(place)\" is ambiguous", fix: "put an IPv6 address in [brackets]")
+        }
+        return (address, ports)
+    }
+
+    private mutating func take(_ option: String) throws(ConfigurationError) {
+        let parts = option.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(
+            String.init)
+        switch (parts[0], parts.count) {
+        case ("from", 2): from.append(try IPNetwork(parsing: parts[1]))
+        case ("proxy", 2): header = try Publication.header(parts[1])
+        case ("accept-proxy", 1): expectsHeader = true
+        case ("accept-proxy", 2): expectsHeader = try Publication.flag(parts[1])
+        default:
+            throw ConfigurationError(
+                "\"\(option)\" isn't known of a published port",
+                fix: "use from=192.0.2.0/24, proxy=v1, proxy=v2 or accept-proxy")
+        }
+    }
+
+    private static func header(_ text: String) throws(ConfigurationError) -> ProxyHeader {
+        switch text.lowercased() {
+        case "v1", "1": return .v1
+        case "v2", "2": return .v2
+        case "none": return .none
+        default: throw ConfigurationError("proxy \"\(text)\" isn't known", fix: "use v1, v2 or none")
+        }
+    }
+
+    private static func flag(_ text: String) throws(ConfigurationError) -> Bool {
+        switch text.lowercased() {
+        case "true", "yes", "on": return true
+        case "false", "no", "off": return false
+        default: throw ConfigurationError("accept-proxy is \"\(text)\"", fix: "use true or false")
+        }
+    }
+
+    /// For the configuration's printed form.
+    package var value: ConfigurationValue {
+        var fields: [(name: String, value: ConfigurationValue)] = [("port", .text("\(port.port)"))]
+        if target != port.port || callee != nil { fields.append(("to", .text(destination))) }
+        if port.protocol == .udp { fields.append(("protocol", .text("udp"))) }
+        if let address { fields.append(("address", .text(address.description))) }
+        if !from.isEmpty { fields.append(("from", .list(from.map { .text($0.description) }))) }
+        if header != .none { fields.append(("proxy", .text("\(header)"))) }
+        if expectsHeader { fields.append(("accept-proxy", .text("true"))) }
+        return .fields(fields)
+    }
+}
+
+// MARK: - Canonical form
+
+extension Publication {
+    var item: CBOR {
+        let further: [CBOR] = callee.map { [.text($0.namespace), .text($0.name), .bool(isForwarded)] } ?? []
+        return .array(
+            [
+                address.map { .text($0.description) } ?? .null, .unsigned(UInt64(port.port)),
+                .unsigned(UInt64(port.protocol.rawValue)), .unsigned(UInt64(target)),
+                .array(from.map { .text($0.description) }), .unsigned(UInt64(header.rawValue)),
+                .bool(expectsHeader),
+            ] + further)
+    }
+
+    init(_ item: CBOR) throws(CBORError) {
+        guard case .array(let parts) = item, parts.count >= 7, case .unsigned(let port) = parts[1],
+            let port = UInt16(exactly: port), port > 0, case .unsigned(let number) = parts[2],
+            let raw = UInt8(exactly: number), let flowProtocol = FlowProtocol(rawValue: raw),
+            case .unsigned(let target) = parts[3], let target = UInt16(exactly: target), target > 0,
+            case .array(let networks) = parts[4], case .unsigned(let kind) = parts[5],
+            let kind = UInt8(exactly: kind), let header = ProxyHeader(rawValue: kind),
+            case .bool(let expectsHeader) = parts[6]
+        else { throw .unexpected(field: "publish") }
+        var address: IPAddress?
+        if case .text(let text) = parts[0] { address = IPAddress(literal: text) }
+        guard parts[0] == .null || address != nil else { throw .unexpected(field: "publish") }
+        self.init(address: address, port: ServicePort(port, flowProtocol), target: target)
+        for network in networks {
+            guard case .text(let text) = network, let network = try? IPNetwork(parsing: text) else {
+                throw .unexpected(field: "publish")
+            }
+            from.append(network)
+        }
+        self.header = header
+        self.expectsHeader = expectsHeader
+        guard parts.count > 7 else { return }
+        guard parts.count >= 10, case .text(let namespace) = parts[7], case .text(let name) = parts[8],
+            let callee = try? WorkloadName(namespace: namespace, name: name),
+            case .bool(let isForwarded) = parts[9]
+        else { throw .unexpected(field: "publish") }
+        (self.callee, self.isForwarded) = (callee, isForwarded)
+    }
+}

@@ -1,0 +1,156 @@
+// How much is kept of the records of flows: `records-kept: 128MiB,days=90`.
+//
+// Theory of operation
+//
+//   An instance's own files are bounded by itself: of four, the oldest gives way to the newest (`RecordFile`). What ended
+//   instances have left is removed whole, the oldest first, by the next sidecar that writes (`RecordSweep`). Both leave a
+//   line in the records of the sidecar that did it, which it signs as any other.
+
+import Identity
+import Primitives
+
+package struct RecordBound: Hashable, Sendable, CustomStringConvertible {
+    /// Of a workload's records, those of its ended instances included.
+    package var bytes: UInt64
+    package var days: UInt64
+
+    package init(bytes: UInt64 = 128 << 20, days: UInt64 = 90) {
+        self.bytes = bytes
+        self.days = days
+    }
+
+    /// As the configuration has it.
+    package var description: String {
+        OutputKeeping(bytes: bytes).description + (days == RecordBound().days ? "" : ",days=\(days)")
+    }
+
+    /// Of one file, so that those of an instance that runs take half of it.
+    package var fileBytes: Int { Int(clamping: bytes / UInt64(2 * Limits.recordFilesMaximum)) }
+}
+
+extension ConfigurationGrammar {
+    /// `128MiB`, or `128MiB,days=90`.
+    package static func recordBound(_ text: String) throws(ConfigurationError) -> RecordBound {
+        let parts = text.lowercased().split(separator: ",", omittingEmptySubsequences: false).map(String.init)
+        let (least, most) = (Limits.recordBoundMinimum, Limits.recordBoundMaximum)
+        guard let bytes = bytes(parts[0]), bytes >= Double(least), bytes <= Double(most) else {
+            throw ConfigurationError(
+                "\"\(parts[0])\" is no amount of records", fix: "write \(least >> 20)MiB to \(most >> 40)TiB")
+        }
+        var bound = RecordBound(bytes: UInt64(bytes))
+        for option in parts.dropFirst() {
+            guard option.hasPrefix("days="), let days = UInt64(option.dropFirst(5)),
+                (1...Limits.recordDaysMaximum).contains(days)
+            else {
+                throw ConfigurationError(
+                    "\"\(option)\" isn't known of records",
+                    fix: "write days=30, 1 to \(Limits.recordDaysMaximum)")
+            }
+            bound.days = days
+        }
+        return bound
+    }
+}
+
+extension RecordBound {
+    var item: CBOR { .array([.unsigned(bytes), .unsigned(days)]) }
+
+    init(_ item: CBOR) throws(CBORError) {
+        guard case .array(let parts) = item, parts.count >= 2, case .unsigned(let bytes) = parts[0],
+            case .unsigned(let days) = parts[1],
+            (Limits.recordBoundMinimum...Limits.recordBoundMaximum).contains(bytes),
+            (1...Limits.recordDaysMaximum).contains(days)
+        else { throw .unexpected(field: "records-kept") }
+        self.init(bytes: bytes, days: days)
+    }
+}
+
+/// Which records of ended instances are removed.
+package struct RecordSweep {
+    /// The records files of one instance.
+    package struct Series: Hashable, Sendable {
+        /// `namespace/name`
+        package var workload: String
+        package var instance: String
+        /// As the disk has them.
+        package var bytes: UInt64
+        /// Seconds since 1970.
+        package var modified: Int64
+        package var isRunning: Bool
+
+        package init(workload: String, instance: String, bytes: UInt64, modified: Int64, isRunning: Bool) {
+            (self.workload, self.instance, self.bytes) = (workload, instance, bytes)
+            (self.modified, self.isRunning) = (modified, isRunning)
+        }
+    }
+
+    /// What workloads have asked for themselves. The host's bound doesn't hold for these.
+    package var bounds: [String: RecordBound]
+
+    package init(bounds: [String: RecordBound] = [:]) { self.bounds = bounds }
+
+    /// The newest are kept, each workload's by its own bound, and all together by the host's.
+    ///
+    /// - Parameter now: seconds since 1970.
+    package func over(_ all: [Series], at now: Int64) -> [Series] {
+        var (used, counts) = ([String: UInt64](), [String: Int]())
+        var host: UInt64 = 0
+        var over: [Series] = []
+        let ended = all.filter { !$0.isRunning }.sorted {
+            ($0.modified, $0.instance) > ($1.modified, $1.instance)
+        }
+        for series in all.filter(\.isRunning) + ended {
+            let own = bounds[series.workload]
+            let bound = own ?? RecordBound()
+            let (bytes, count) = (used[series.workload, default: 0], counts[series.workload, default: 0])
+            let isKept =
+                series.isRunning
+                || bytes + series.bytes <= bound.bytes && count < Limits.recordSeriesMaximum
+                    && now - series.modified <= Int64(bound.days) * 86_400
+                    && (own != nil || host + series.bytes <= Limits.recordHostBytesMaximum)
+            guard isKept else {
+                over.append(series)
+                // Nothing older is kept beside a gap.
+                if bytes + series.bytes > bound.bytes { used[series.workload] = bound.bytes }
+                continue
+            }
+            used[series.workload] = bytes + series.bytes
+            counts[series.workload] = count + 1
+            if own == nil { host += series.bytes }
+        }
+        return over
+    }
+}
+
+/// Records of one workload's ended instances that were removed, as a line says it.
+package struct RecordRemoval: Hashable, Sendable {
+    package var workload: String
+    package var instances: Int
+    package var bytes: UInt64
+    /// When the newest of them was written.
+    package var until: WallTime
+
+    package init(workload: String, instances: Int, bytes: UInt64, until: WallTime) {
+        (self.workload, self.instances, self.bytes, self.until) = (workload, instances, bytes, until)
+    }
+
+    /// One for each workload, by their names.
+    package static func all(of series: [RecordSweep.Series]) -> [RecordRemoval] {
+        Dictionary(grouping: series, by: \.workload).map { workload, series in
+            RecordRemoval(
+                workload: workload, instances: series.count, bytes: series.reduce(0) { $0 + $1.bytes },
+                until: WallTime(milliseconds: (series.map(\.modified).max() ?? 0) * 1_000))
+        }.sorted { $0.workload < $1.workload }
+    }
+}
+
+extension Limits {
+    /// What `records-kept` may say, in bytes.
+    package static let recordBoundMinimum: UInt64 = 1 << 20
+    package static let recordBoundMaximum: UInt64 = 1 << 40
+    package static let recordDaysMaximum: UInt64 = 36_500
+    /// Instances of one workload whose records are kept.
+    package static let recordSeriesMaximum = 4_096
+    /// Of all workloads of a user, but for those that say for themselves how much they keep.
+    package static let recordHostBytesMaximum: UInt64 = 1 << 30
+}

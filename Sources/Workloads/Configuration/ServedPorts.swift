@@ -1,0 +1,127 @@
+// `serves: ["80:8080"]`: a port that callers dial, where the program listens on another one. And
+// `50000-50100/udp`: a range, in which the program chooses its ports.
+
+import Primitives
+
+extension WorkloadConfiguration {
+    /// Where the program listens for those who dial `port`.
+    package func programPort(of port: ServicePort) -> ServicePort {
+        targets[port].map { ServicePort($0, port.protocol) } ?? port
+    }
+
+    /// Whether a range of `serves` has it.
+    package func isInRange(_ port: ServicePort) -> Bool {
+        network.lastPorts.contains {
+            $0.key.protocol == port.protocol && ($0.key.port...$0.value).contains(port.port)
+        }
+    }
+
+    /// The numbers of all ports that `serves` names, those of ranges included.
+    var servedNumbers: Set<UInt16> { Set(serves.flatMap { $0.port...(network.lastPorts[$0] ?? $0.port) }) }
+
+    /// As `serves` has it.
+    func spelledPort(_ port: ServicePort) -> ConfigurationValue {
+        guard port != .any else { return .text("any") }
+        if let last = network.lastPorts[port] { return .text("\(port.port)-\(last)/\(port.protocol)") }
+        let target = targets[port].map { [("to", ConfigurationValue.text("\($0)"))] } ?? []
+        return .fields([("port", .text("\(port.port)"))] + target + [("protocol", .text("\(port.protocol)"))])
+    }
+
+    /// Whether its own name leads to other instances, as for `mesh run`. A server's own name leads to itself.
+    package var callsOwnInstances: Bool {
+        accepts.isEmpty && serves.isEmpty && calls.contains { $0.target == workload }
+    }
+
+    /// The ports that `serves` gives by their numbers, without those of ranges.
+    package var servesNamed: [ServicePort] { serves.filter { $0 != .any && network.lastPorts[$0] == nil } }
+
+    /// Whether the program's own sockets say what it serves.
+    package var servesWhatListens: Bool {
+        (serves.isEmpty || serves.contains(.any) || !network.lastPorts.isEmpty) && !accepts.isEmpty && isNamed
+    }
+
+    /// Whether callers may find a port here, named or found.
+    package var isServer: Bool { !servesNamed.isEmpty || servesWhatListens }
+}
+
+extension ConfigurationKey {
+    /// The same key, of which an entry may lead to another port of the program's, or be a range.
+    func withTargets() -> ConfigurationKey {
+        let plain = self
+        return ConfigurationKey(
+            name: name, form: form, change: change, flag: flag, example: example, explanation: explanation,
+            read: { (text, names, configuration) throws(ConfigurationError) in
+                guard let colon = text.firstIndex(of: ":") else {
+                    let number = text.prefix { $0 != "/" }
+                    guard number.split(separator: "-").count == 2 else {
+                        return try plain.read(text, names, &configuration)
+                    }
+                    let range = try ConfigurationGrammar.ports(String(number))
+                    let first = try ServicePort(parsing: "\(range.lowerBound)" + text[number.endIndex...])
+                    configuration.network.lastPorts[first] = range.count > 1 ? range.upperBound : nil
+                    return try plain.read(first.description, names, &configuration)
+                }
+                let parts = text[text.index(after: colon)...].split(
+                    separator: "/", omittingEmptySubsequences: false)
+                let kind = parts.count > 1 ? "/" + parts.dropFirst().joined(separator: "/") : ""
+                let port = try ServicePort(parsing: text[..<colon] + kind)
+                let target = try ConfigurationGrammar.port(String(parts.first ?? ""))
+                try plain.read(port.description, names, &configuration)
+                configuration.targets[port] = target == port.port ? nil : target
+            },
+            value: { configuration in .list(configuration.serves.map(configuration.spelledPort)) },
+            differs: {
+                plain.differs($0, $1) || $0.targets != $1.targets
+                    || $0.network.lastPorts != $1.network.lastPorts
+            },
+            copy: {
+                plain.copy($0, &$1)
+                $1.targets = $0.targets
+                $1.network.lastPorts = $0.network.lastPorts
+            },
+            extend: {
+                // A flag stands in place of what the file says of its port.
+                for port in $0.serves {
+                    $1.targets[port] = $0.targets[port]
+                    $1.network.lastPorts[port] = $0.network.lastPorts[port]
+                }
+                plain.extend($0, &$1)
+            })
+    }
+}
+
+// MARK: - Canonical form
+
+extension WorkloadConfiguration {
+    static func item(of targets: [ServicePort: UInt16]) -> CBOR {
+        .array(
+            targets.sorted { $0.key < $1.key }.map { port, target in
+                .array([
+                    .unsigned(UInt64(port.port)), .unsigned(UInt64(port.protocol.rawValue)),
+                    .unsigned(UInt64(target)),
+                ])
+            })
+    }
+
+    static func targets(_ items: [CBOR]) throws(CBORError) -> [ServicePort: UInt16] {
+        var found: [ServicePort: UInt16] = [:]
+        var last: ServicePort?
+        for item in items {
+            guard case .array(let parts) = item, parts.count == 3, let port = parts[0].port,
+                let target = parts[2].port,
+                case .unsigned(let number) = parts[1], let raw = UInt8(exactly: number),
+                let flowProtocol = FlowProtocol(rawValue: raw), port != target
+            else { throw .unexpected(field: "serves") }
+            let served = ServicePort(port, flowProtocol)
+            guard last.map({ $0 < served }) ?? true else { throw .unexpected(field: "serves") }
+            found[served] = target
+            last = served
+        }
+        return found
+    }
+}
+
+extension Limits {
+    /// From here on the kernel gives ports to UDP sockets that name none.
+    package static let ephemeralPortsBegin: UInt16 = 32_768
+}

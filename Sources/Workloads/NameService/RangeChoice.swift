@@ -1,0 +1,48 @@
+// Decides which range of addresses a launch has. A workload keeps its range, since people write addresses into files such as
+// pg_hba.conf.
+
+import Identity
+import Primitives
+
+package struct RangeChoice {
+    @Boxed package var configuration: WorkloadConfiguration
+    /// The range of its last launch on this host.
+    package var kept: MeshRange?
+    /// Whether it ran under a release that had the original range alone.
+    package var isEarlier = false
+    /// The range that the environment names for workloads that have none.
+    package var preset: MeshRange?
+    /// The networks that the host has addresses in, or routes to.
+    package var hostNetworks: [IPNetwork] = []
+
+    package init(_ configuration: WorkloadConfiguration) { self.configuration = configuration }
+
+    package var ranges: LaunchRanges {
+        if case .range(let range) = configuration.network.addresses { return LaunchRanges(range) }
+        let taken = hostNetworks + egressNetworks
+        var former = kept ?? preset ?? (isEarlier ? .original : nil)
+        if configuration.network.addresses == .private, former == .original { former = nil }
+        let own = former.flatMap { hidesEgress($0) ? nil : $0 } ?? MeshRange.free(of: taken)
+        let other = own == .original ? MeshRange.usual : .original
+        return LaunchRanges(own, alias: own == preset || taken.contains(where: other.overlaps) ? nil : other)
+    }
+
+    /// Whether `egress` names a place inside the range, which the workload couldn't reach then.
+    private func hidesEgress(_ range: MeshRange) -> Bool {
+        guard range != .original else { return false }
+        let hasLAN = configuration.egress.contains { $0.place == .addresses(.lan) }
+        return egressNetworks.contains { $0.length >= 15 && range.overlaps($0) }
+            || hasLAN && hostNetworks.contains(where: range.overlaps)
+    }
+
+    private var egressNetworks: [IPNetwork] {
+        configuration.egress.compactMap { line in
+            switch line.place {
+            case .host(let host): IPAddress(literal: host).map { IPNetwork($0, 32) }
+            // A line for all addresses says nothing about which are in use.
+            case .addresses(.network(let network)): network.length >= 8 ? network : nil
+            case .addresses: nil
+            }
+        }
+    }
+}

@@ -1,0 +1,38 @@
+// The resolver of a workload: its sidecar, by an address that no host has outside.
+
+import Identity
+import Primitives
+
+package enum WorkloadResolver {
+    /// The options of a workload's resolv.conf, which also tell it from a host's.
+    package static let options = "options timeout:2 attempts:5 ndots:0"
+
+    /// Whether a resolv.conf is a workload's.
+    package static func isNamed(in file: [UInt8]) -> Bool {
+        servers(in: file).contains { server in
+            guard let range = server.v4.map({ MeshRange(containing: $0) }),
+                range.nameService.address == server
+            else { return false }
+            // A host's own name server may have such an address in a private range.
+            return range == .original || lines(of: file).contains { $0.joined(separator: " ") == options }
+        }
+    }
+
+    /// The name servers of a resolv.conf, each once.
+    package static func servers(in file: [UInt8]) -> [IPAddress] {
+        var found: [IPAddress] = []
+        for words in lines(of: file) where words.count > 1 && words[0] == "nameserver" {
+            let text = words[1].prefix { $0 != "#" && $0 != ";" }
+            if let address = IPAddress(literal: String(text)), !found.contains(address) {
+                found.append(address)
+            }
+        }
+        return found
+    }
+
+    private static func lines(of file: [UInt8]) -> [[String]] {
+        file.split(separator: UInt8(ascii: "\n")).map { line in
+            line.split { $0 == 32 || $0 == 9 || $0 == 13 }.map { String(decoding: $0, as: UTF8.self) }
+        }
+    }
+}

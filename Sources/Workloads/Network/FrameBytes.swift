@@ -1,0 +1,48 @@
+// Reading and writing network byte order. Every read names an offset that its caller has checked against
+// the span's length; the span traps on any other, so a wrong check can't read beyond a frame.
+
+extension RawSpan {
+    package func uint8(_ offset: Int) -> UInt8 { unsafeLoad(fromByteOffset: offset, as: UInt8.self) }
+
+    package func uint16(_ offset: Int) -> UInt16 {
+        UInt16(bigEndian: unsafeLoadUnaligned(fromByteOffset: offset, as: UInt16.self))
+    }
+
+    package func uint32(_ offset: Int) -> UInt32 {
+        UInt32(bigEndian: unsafeLoadUnaligned(fromByteOffset: offset, as: UInt32.self))
+    }
+
+    func uint64(_ offset: Int) -> UInt64 {
+        UInt64(bigEndian: unsafeLoadUnaligned(fromByteOffset: offset, as: UInt64.self))
+    }
+
+    /// A copy of `range`, which must lie within the span.
+    package func copy(_ range: Range<Int>) -> [UInt8] {
+        [UInt8](unsafeUninitializedCapacity: range.count) { buffer, count in
+            extracting(range).withUnsafeBytes { UnsafeMutableRawBufferPointer(buffer).copyMemory(from: $0) }
+            count = range.count
+        }
+    }
+}
+
+extension [UInt8] {
+    package mutating func append16(_ value: UInt16) {
+        append(UInt8(truncatingIfNeeded: value >> 8))
+        append(UInt8(truncatingIfNeeded: value))
+    }
+
+    package mutating func append32(_ value: UInt32) {
+        append16(UInt16(truncatingIfNeeded: value >> 16))
+        append16(UInt16(truncatingIfNeeded: value))
+    }
+
+    package mutating func append64(_ value: UInt64) {
+        append32(UInt32(truncatingIfNeeded: value >> 32))
+        append32(UInt32(truncatingIfNeeded: value))
+    }
+
+    package mutating func put16(_ value: UInt16, at offset: Int) {
+        self[offset] = UInt8(truncatingIfNeeded: value >> 8)
+        self[offset + 1] = UInt8(truncatingIfNeeded: value)
+    }
+}

@@ -1,0 +1,92 @@
+// A connection of the workload that found no listener, read from the kernel's own answer to it.
+
+import Identity
+import Primitives
+
+package struct RefusedDial: Hashable, Sendable {
+    package var source: Endpoint
+    package var destination: Endpoint
+    package var flowProtocol: FlowProtocol
+
+    package init(source: Endpoint, destination: Endpoint, _ flowProtocol: FlowProtocol) {
+        self.source = source
+        self.destination = destination
+        self.flowProtocol = flowProtocol
+    }
+
+    /// Reads an IPv4 packet that came back to the workload: a TCP reset that answers a first segment, or
+    /// ICMP *port unreachable*. Nil for every other.
+    package init?(packet bytes: [UInt8]) {
+        guard bytes.count >= 20, bytes[0] >> 4 == 4 else { return nil }
+        func number(_ offset: Int) -> UInt16 { UInt16(bytes[offset]) << 8 | UInt16(bytes[offset + 1]) }
+        func address(_ offset: Int) -> IPAddress {
+            IPAddress(v4: UInt32(number(offset)) << 16 | UInt32(number(offset + 2)))
+        }
+        let header = Int(bytes[0] & 15) * 4
+        guard header >= 20 else { return nil }
+        switch bytes[9] {
+        case RefusedDial.tcp:
+            guard bytes.count >= header + 14, bytes[header + 13] & 0x3F == 0x14 else { return nil }
+            self.init(
+                source: Endpoint(address(16), number(header + 2)),
+                destination: Endpoint(address(12), number(header)), .tcp)
+        case RefusedDial.icmp:
+            // The refused datagram's own headers follow 8 bytes of ICMP.
+            let inner = header + 8
+            guard bytes.count >= inner + 20, bytes[header] == 3, bytes[header + 1] == 3,
+                bytes[inner + 9] == RefusedDial.udp
+            else { return nil }
+            let ports = inner + Int(bytes[inner] & 15) * 4
+            guard bytes.count >= ports + 4 else { return nil }
+            self.init(
+                source: Endpoint(address(inner + 12), number(ports)),
+                destination: Endpoint(address(inner + 16), number(ports + 2)), .udp)
+        default: return nil
+        }
+    }
+
+    /// Reads a packet that the workload sent, of either family: the first segment of a connection, or a datagram. Nil where
+    /// other headers stand in front, or it is neither.
+    package init?(sent bytes: [UInt8]) {
+        guard let packet = SentPacket(bytes), let flowProtocol = FlowProtocol(rawValue: packet.protocol)
+        else {
+            return nil
+        }
+        func port(_ offset: Int) -> UInt16 { UInt16(bytes[offset]) << 8 | UInt16(bytes[offset + 1]) }
+        self.init(
+            source: Endpoint(packet.source, port(packet.payload)),
+            destination: Endpoint(packet.destination, port(packet.payload + 2)),
+            flowProtocol)
+    }
+
+    private static let icmp: UInt8 = 1
+    private static let tcp: UInt8 = 6
+    private static let udp: UInt8 = 17
+}
+
+/// The IP header of a packet that the workload sent, of either family.
+package struct SentPacket {
+    package let source: IPAddress
+    package let destination: IPAddress
+    let `protocol`: UInt8
+    /// Where the next header begins; four bytes of it are there.
+    let payload: Int
+
+    package init?(_ bytes: [UInt8]) {
+        guard let version = bytes.first.map({ $0 >> 4 }), version == 4 || version == 6 else { return nil }
+        let size = version == 4 ? 4 : 16
+        let (header, kind, addresses) = version == 4 ? (Int(bytes[0] & 15) * 4, 9, 12) : (40, 6, 8)
+        guard header >= 20, bytes.count >= header + 4,
+            let source = IPAddress(Array(bytes[addresses..<addresses + size])),
+            let destination = IPAddress(Array(bytes[addresses + size..<addresses + 2 * size]))
+        else { return nil }
+        (self.source, self.destination, self.protocol, payload) = (source, destination, bytes[kind], header)
+    }
+
+    package var isICMP: Bool { `protocol` == (source.isIPv4 ? 1 : 58) }
+}
+
+extension IPAddress {
+    /// Whether it is a multicast group, or the address for broadcasts.
+    package var isForMany: Bool { v4.map { $0 >> 28 == 14 || $0 == .max } ?? (high >> 56 == 0xFF) }
+}

@@ -1,0 +1,53 @@
+// Launches without a program, whose published ports lead to other workloads; and the one that each host runs for `mesh apply`.
+
+import Identity
+import Primitives
+
+extension WorkloadName {
+    /// Opens the published ports of a host. Callees believe what it says about its clients' addresses.
+    package static let gateway = try! WorkloadName(namespace: "mesh", name: "gateway")
+
+    /// The pattern that matches this name alone.
+    package var pattern: IdentityPattern {
+        IdentityPattern(namespace: .exactly(namespace), name: .exactly(name))
+    }
+}
+
+extension WorkloadConfiguration {
+    /// Whether the launch is a sidecar alone, without a program and a network of its own.
+    package var isGateway: Bool {
+        command.isEmpty && programs.isEmpty && image.name.isEmpty && !publish.isEmpty
+            && publish.allSatisfy { $0.callee != nil }
+    }
+
+    /// The index of the line of `accepts` that names the hosts' gateways.
+    var gatewayRule: Int? { accepts.firstIndex { $0.from == WorkloadName.gateway.pattern } }
+
+    /// The ports that gateways may call besides those that are found. So a program that listens on 127.0.0.1 alone is
+    /// reached by its published port, as it is without a gateway.
+    package var gatewayPorts: [ServicePort] {
+        guard servesWhatListens, let index = gatewayRule else { return [] }
+        return accepts[index].ports.map { ServicePort($0, .tcp) }
+    }
+
+    func publishedUncalled() -> [Contradiction] {
+        publish.enumerated().compactMap { index, line in
+            guard let callee = line.callee else { return nil }
+            let error: ConfigurationError
+            if callee == workload {
+                error = ConfigurationError(
+                    "publish leads to \(callee), which is this workload",
+                    fix: "write \(line.port.port):\(line.target)")
+            } else if !calls.contains(where: {
+                $0.target == callee && ($0.port ?? line.target) == line.target
+            }) {
+                error = ConfigurationError(
+                    "publish leads to \(callee):\(line.target), which calls doesn't name",
+                    fix: "add it to calls, or give --call \(callee):\(line.target)")
+            } else {
+                return nil
+            }
+            return Contradiction(key: "publish", index: index, error: error)
+        }
+    }
+}

@@ -1,0 +1,96 @@
+// The config of a host's gateway, from the specs of all standing orders.
+
+import Identity
+import Primitives
+
+package enum GatewayPlan {
+    /// Nil where nothing is published.
+    ///
+    /// - Parameters:
+    ///   - specs: of two that want one port, the first gets it.
+    ///   - current: the config in force. A workload that has a port there keeps it, whatever its place in `specs`.
+    package static func configuration(
+        for specs: [WorkloadSpec], after current: WorkloadConfiguration?
+    ) -> WorkloadConfiguration? {
+        let held = current?.publish ?? []
+        var (kept, others): ([Publication], [Publication]) = ([], [])
+        for line in specs.flatMap(\.gatewayLines) {
+            if held.contains(where: { $0.callee == line.callee && $0.hasSocket(of: line) }) {
+                kept.append(line)
+            } else {
+                others.append(line)
+            }
+        }
+        var gateway = WorkloadConfiguration(workload: .gateway)
+        for line in kept + others
+        where gateway.publish.count < Limits.configurationListMaximum
+            && !gateway.publish.contains(where: line.collides)
+        {
+            gateway.publish.append(line)
+        }
+        // In an order of their own, so that an order that is given again changes nothing.
+        gateway.publish.sort { ($0.port, $0.spelling) < ($1.port, $1.spelling) }
+        for line in gateway.publish {
+            guard let call = line.callee.map({ WorkloadConfiguration.Call(target: $0, port: line.target) }),
+                !gateway.calls.contains(call)
+            else { continue }
+            gateway.calls.append(call)
+        }
+        return gateway.publish.isEmpty ? nil : gateway
+    }
+
+    /// The spec by which a runner keeps that config running. No change of it needs a new start.
+    package static func spec(of gateway: WorkloadConfiguration) -> WorkloadSpec {
+        func list(_ key: String, _ entries: [String]) -> String {
+            "\(key):\n" + entries.map { "  - \"\($0)\"\n" }.joined()
+        }
+        let text =
+            "mesh: 1\nnamespace: \(gateway.workload.namespace)\nworkload: \(gateway.workload.name)\n"
+            + list("calls", gateway.calls.map(\.spelling)) + list("publish", gateway.publish.map(\.text))
+        var spec = WorkloadSpec(
+            workload: gateway.workload, configuration: Array(text.utf8), source: "mesh", folder: "/")
+        spec.compiled = gateway.encoded()
+        spec.statedLaunchVersion = 1
+        return spec
+    }
+}
+
+extension WorkloadSpec {
+    /// Its published ports, as lines of a gateway.
+    package var gatewayLines: [Publication] {
+        published.map { publication in
+            var line = publication
+            line.callee = workload
+            return line
+        }
+    }
+}
+
+extension WorkloadConfiguration {
+    /// Lets a workload that opens its published ports call it at their targets. All other callers reach what they reached
+    /// before. It uses only keys that earlier releases know.
+    package mutating func accept(_ opener: WorkloadName, for published: [Publication]) {
+        let targets = Set(published.map { ServicePort($0.target, $0.port.protocol) }).sorted()
+        if serves.isEmpty {
+            // TCP ports are found by themselves, and UDP ports only by `any`.
+            if targets.contains(where: { $0.protocol == .udp }) {
+                serves = accepts.isEmpty ? targets : [.any]
+            }
+        } else if !serves.contains(.any),
+            case let more = targets.filter({ !serves.contains($0) && !isInRange($0) }),
+            !more.isEmpty
+        {
+            for index in accepts.indices where accepts[index].ports.isEmpty {
+                accepts[index].ports = servedNumbers.sorted()
+            }
+            serves += more
+        }
+        let former = accepts.first { $0.from == opener.pattern }?.ports ?? []
+        let rule = Accept(from: opener.pattern, ports: Set(former + targets.map(\.port)).sorted())
+        if let index = accepts.firstIndex(where: { $0.from == opener.pattern }) {
+            accepts[index] = rule
+        } else {
+            accepts.append(rule)
+        }
+    }
+}

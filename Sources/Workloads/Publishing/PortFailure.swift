@@ -1,0 +1,40 @@
+// Why a host doesn't give a port, and what to do about it.
+
+import Identity
+
+package enum PortFailure: String, Hashable, Sendable {
+    case taken
+    case privileged
+    case noAddress = "no-address"
+    case other
+
+    /// From an errno of bind(2), as Linux numbers them.
+    package init(_ code: Int32) {
+        switch code {
+        case 98: self = .taken
+        case 13: self = .privileged
+        case 99: self = .noAddress
+        default: self = .other
+        }
+    }
+}
+
+extension Publication {
+    package func fix(for failure: PortFailure) -> String {
+        let number = port.port
+        let other = number < 1_024 ? UInt32(number) + 8_000 : UInt32(number) % 60_000 + 1
+        switch failure {
+        case .taken:
+            return
+                "another program has it (`ss -lnp sport = :\(number)` says which); end that, or publish another port, "
+                + "such as \(other):\(target)"
+        case .privileged:
+            return
+                "only root may open ports below 1024: publish \(other):\(target), or allow it with "
+                + "`sudo sysctl net.ipv4.ip_unprivileged_port_start=\(number)`"
+        case .noAddress:
+            return "this host has no address \(address?.description ?? ""); `ip addr` lists those it has"
+        case .other: return ""
+        }
+    }
+}

@@ -1,0 +1,84 @@
+// Where a published port leads that isn't the workload's own. Policies are asked about that callee.
+//
+// Earlier releases open such ports by a door: a workload `mesh/NAMESPACE-NAME` whose program relays the bytes, and whose command
+// names the callee of each port. This release runs a door's config without that program.
+
+import Identity
+import Primitives
+
+package struct PortTarget: Hashable, Sendable {
+    /// Where the door's program listens, inside its own network.
+    package var port: ServicePort
+    package var callee: WorkloadName
+    /// The callee's.
+    package var target: UInt16
+
+    /// How the program is started, before a word for each port.
+    package static let command = ["mesh-runner", "door"]
+
+    package init(port: ServicePort, callee: WorkloadName, target: UInt16) {
+        self.port = port
+        self.callee = callee
+        self.target = target
+    }
+
+    /// `10001=web.shop.mesh:8080`, or `10001/udp=…`.
+    package init?(_ word: String) {
+        let parts = word.split(whereSeparator: { $0 == "=" || $0 == ":" }).map(String.init)
+        guard parts.count == 3, let port = try? ServicePort(parsing: parts[0]), let target = UInt16(parts[2]),
+            target > 0, case .workload(let callee) = MeshNames.read(parts[1], namespace: "")
+        else { return nil }
+        self.init(port: port, callee: callee, target: target)
+    }
+
+    package var word: String {
+        "\(port.port)\(port.protocol == .udp ? "/udp" : "")=\(name):\(target)"
+    }
+
+    /// The callee's name, as programs ask for it.
+    package var name: String { "\(callee.name).\(callee.namespace).mesh" }
+}
+
+extension WorkloadConfiguration {
+    /// The workload that clients of a published port are for, and its port; nil where that is this one.
+    package func way(of publication: Publication) -> PortTarget? {
+        let port = ServicePort(publication.target, publication.port.protocol)
+        if let callee = publication.callee {
+            return PortTarget(port: port, callee: callee, target: port.port)
+        }
+        guard isDoor else { return nil }
+        return command.dropFirst(PortTarget.command.count).lazy.compactMap { PortTarget($0) }.first {
+            $0.port == port
+        }
+    }
+
+    package var isDoor: Bool { workload.isOfMesh && command.starts(with: PortTarget.command) }
+
+    /// A door's config as a launch without a program; any other config as it is.
+    package var withoutRelay: WorkloadConfiguration {
+        guard isDoor else { return self }
+        var direct = self
+        direct.command = []
+        direct.publish = publish.compactMap { publication in
+            guard let way = way(of: publication) else { return nil }
+            var line = publication
+            (line.callee, line.target) = (way.callee, way.target)
+            return line
+        }
+        return direct
+    }
+}
+
+extension WorkloadName {
+    /// Whether mesh runs it for itself.
+    package var isOfMesh: Bool { IdentityPattern.meshOwn.matches(self) }
+
+    /// The workload that opens this one's published ports on hosts of earlier releases.
+    package var door: WorkloadName {
+        let text = "\(namespace)-\(name)"
+        if let door = try? WorkloadName(namespace: "mesh", name: text) { return door }
+        let hash = SHA256.hash(Array(text.utf8)).prefix(8)
+        // Letters and digits alone.
+        return try! WorkloadName(namespace: "mesh", name: "door-" + Array(hash).hex)
+    }
+}

@@ -1,0 +1,109 @@
+// The PROXY protocol, by which one that passes connections on says whose they are: version 1 is a line of text,
+// version 2 is binary (haproxy's proxy-protocol.txt).
+
+import Identity
+import Primitives
+
+package enum ProxyProtocol {
+    /// What a header says of the connection that it begins.
+    package struct Header: Hashable, Sendable {
+        /// Nil where the proxy speaks for itself, or of something that isn't TCP.
+        package var client: Endpoint?
+        package var byteCount: Int
+
+        package init(client: Endpoint?, byteCount: Int) {
+            self.client = client
+            self.byteCount = byteCount
+        }
+    }
+
+    package enum Reading: Hashable, Sendable {
+        case header(Header)
+        /// It may become one.
+        case incomplete
+        case none
+    }
+
+    /// Of either version; a version 2 header may have many more fields.
+    package static let headerBytesMaximum = 2_048
+
+    private static let signature: [UInt8] = [
+        0x0D, 0x0A, 0x0D, 0x0A, 0x00, 0x0D, 0x0A, 0x51, 0x55, 0x49, 0x54, 0x0A,
+    ]
+
+    // MARK: Writing
+
+    /// The header that tells the workload of its client.
+    package static func header(
+        _ version: Publication.ProxyHeader, from client: Endpoint, to server: Endpoint
+    ) -> [UInt8] {
+        switch version {
+        case .none: []
+        case .v1: text(client, server)
+        case .v2: binary(client, server)
+        }
+    }
+
+    private static func text(_ client: Endpoint, _ server: Endpoint) -> [UInt8] {
+        guard client.address.isIPv4 == server.address.isIPv4 else { return Array("PROXY UNKNOWN\r\n".utf8) }
+        let family = client.address.isIPv4 ? "TCP4" : "TCP6"
+        return Array(
+            "PROXY \(family) \(client.address) \(server.address) \(client.port) \(server.port)\r\n".utf8)
+    }
+
+    private static func binary(_ client: Endpoint, _ server: Endpoint) -> [UInt8] {
+        // Version 2, command PROXY; then the family with TCP.
+        guard client.address.isIPv4 == server.address.isIPv4 else { return signature + [0x21, 0x00, 0, 0] }
+        let addresses = client.address.bytes + server.address.bytes
+        let ports = [client.port, server.port].flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] }
+        let count = UInt16(addresses.count + ports.count)
+        return signature
+            + [0x21, client.address.isIPv4 ? 0x11 : 0x21, UInt8(count >> 8), UInt8(count & 0xFF)] + addresses
+            + ports
+    }
+
+    // MARK: Reading
+
+    /// What the first bytes of a connection are.
+    package static func read(_ bytes: [UInt8]) -> Reading {
+        if bytes.starts(with: signature.prefix(bytes.count)) { return readBinary(bytes) }
+        let name = Array("PROXY ".utf8)
+        guard bytes.prefix(name.count).elementsEqual(name.prefix(bytes.count)) else { return .none }
+        return readText(bytes)
+    }
+
+    private static func readText(_ bytes: [UInt8]) -> Reading {
+        // The longest line that the protocol has is 107 bytes.
+        guard let end = bytes.prefix(107).firstIndex(of: 0x0A) else {
+            return bytes.count < 107 ? .incomplete : .none
+        }
+        guard end > 0, bytes[end - 1] == 0x0D else { return .none }
+        let words = String(decoding: bytes[..<(end - 1)], as: UTF8.self)
+            .split(separator: " ", omittingEmptySubsequences: false).map(String.init)
+        if words.count >= 2, words[1] == "UNKNOWN" { return .header(Header(client: nil, byteCount: end + 1)) }
+        guard words.count == 6, let source = IPAddress(literal: words[2]),
+            IPAddress(literal: words[3]) != nil,
+            let port = UInt16(words[4]), UInt16(words[5]) != nil, words[1] == "TCP4" || words[1] == "TCP6"
+        else { return .none }
+        return .header(Header(client: Endpoint(source, port), byteCount: end + 1))
+    }
+
+    private static func readBinary(_ bytes: [UInt8]) -> Reading {
+        guard bytes.count >= 16 else { return .incomplete }
+        let length = Int(bytes[14]) << 8 | Int(bytes[15])
+        let count = 16 + length
+        guard bytes[12] >> 4 == 2, count <= headerBytesMaximum else { return .none }
+        guard bytes.count >= count else { return .incomplete }
+        let size = bytes[13] == 0x11 ? 4 : bytes[13] == 0x21 ? 16 : 0
+        // Command LOCAL: the proxy's own check of health.
+        guard bytes[12] & 0x0F == 1, size > 0 else { return .header(Header(client: nil, byteCount: count)) }
+        guard length >= 2 * size + 4, let raw = IPAddress(Array(bytes[16..<(16 + size)])) else {
+            return .none
+        }
+        let port = UInt16(bytes[16 + 2 * size]) << 8 | UInt16(bytes[17 + 2 * size])
+        // An IPv4 address inside an IPv6 one is that IPv4 address.
+        let isMapped = raw.isV6 && raw.high == 0 && raw.low >> 32 == 0xFFFF
+        let address = isMapped ? IPAddress(v4: UInt32(truncatingIfNeeded: raw.low)) : raw
+        return .header(Header(client: Endpoint(address, port), byteCount: count))
+    }
+}

@@ -1,0 +1,110 @@
+// `backup:`: when and where the named volumes of a workload are backed up by restic.
+
+import Identity
+import Primitives
+
+package struct BackupSettings: Hashable, Sendable {
+    /// A folder, `host:NAME`, or a repository as restic names it.
+    package var repository = ""
+    /// Empty where mesh keeps the key.
+    package var password = ""
+    /// A hash of the key that mesh keeps. `mesh` sets it, never a file.
+    package var keyID = ""
+    /// Whether the weekly trial starts the service on the restored files.
+    package var startsOnTrial = true
+    /// Daily where it isn't set.
+    package var schedule = Schedule()
+    /// How many backups stay.
+    package var keep: UInt64 = 7
+    /// A shell's command that runs in the workload first.
+    package var before = ""
+    /// For restic alone, such as `AWS_ACCESS_KEY_ID`.
+    package var variables: [String: String] = [:]
+
+    package init() {}
+
+    /// The host of the domain that keeps the backups, if any.
+    package var host: String? { repository.hasPrefix("host:") ? String(repository.dropFirst(5)) : nil }
+
+    private static let fix = "write {to: /mnt/backups/shop, at: \"0 3 * * *\", keep: 7}"
+
+    /// One of the key's texts: `to=…`, `password=…`, `at=…`, `keep=…`, `before=…`, `trial=…`, or a variable.
+    package static func read(_ text: String, into settings: inout BackupSettings?) throws(ConfigurationError)
+    {
+        let parts = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false).map(
+            String.init)
+        guard parts.count == 2 else {
+            guard text.lowercased() == "none" else {
+                throw ConfigurationError("backup takes several keys", fix: fix)
+            }
+            settings = nil
+            return
+        }
+        var own = settings ?? BackupSettings()
+        switch parts[0] {
+        case "to": own.repository = try repository(parts[1])
+        case "password": own.password = parts[1]
+        case "at": try own.schedule.read("at=" + parts[1])
+        case "before": own.before = parts[1]
+        case "trial":
+            guard ["service", "files"].contains(parts[1]) else {
+                throw ConfigurationError("trial \"\(parts[1])\" isn't known", fix: "write service or files")
+            }
+            own.startsOnTrial = parts[1] == "service"
+        case "keep":
+            guard let count = UInt64(parts[1]), count > 0 else {
+                throw ConfigurationError(
+                    "keep \"\(parts[1])\" isn't a number of backups", fix: "write 1 or more")
+            }
+            own.keep = count
+        case let name where ["AWS_", "B2_"].contains(where: name.hasPrefix): own.variables[name] = parts[1]
+        default: throw ConfigurationError("backup has no \(parts[0])", fix: fix)
+        }
+        settings = own
+    }
+
+    /// Repositories that restic reaches by starting another program are left out.
+    package static func repository(_ text: String) throws(ConfigurationError) -> String {
+        let isHost = text.hasPrefix("host:") && WorkloadName.isLabel(String(text.dropFirst(5)))
+        guard isHost || ["/", "s3:", "b2:", "rest:"].contains(where: text.hasPrefix) else {
+            throw ConfigurationError(
+                "\"\(text)\" is no place for backups",
+                fix: "write a directory's whole path, host:NAME, or s3:…, b2:… or rest:… as restic does")
+        }
+        return text
+    }
+
+    var contradiction: ConfigurationError? {
+        repository.isEmpty ? ConfigurationError("backup doesn't say where to", fix: BackupSettings.fix) : nil
+    }
+
+    private var pairs: [(name: String, text: String)] {
+        let own = [
+            ("to", repository), ("password", password), ("at", schedule.text), ("keep", "\(keep)"),
+            ("before", before), ("trial", startsOnTrial ? "" : "files"),
+        ]
+        return own.filter { !$0.1.isEmpty } + variables.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
+    }
+
+    /// As a config file has it.
+    var value: ConfigurationValue { .fields(pairs.map { ($0.name, .text($0.text)) }) }
+
+    var item: CBOR {
+        .array(pairs.map { .text("\($0.name)=\($0.text)") } + (keyID.isEmpty ? [] : [.array([.text(keyID)])]))
+    }
+
+    /// Keys of later versions are passed over.
+    init?(_ item: CBOR) {
+        guard case .array(let texts) = item else { return nil }
+        var settings: BackupSettings?
+        for case .text(let text) in texts { try? BackupSettings.read(text, into: &settings) }
+        guard let settings else { return nil }
+        self = settings
+        // It names files.
+        if case .array(let parts)? = texts.last, case .text(let id)? = parts.first, id.utf8.count <= 64,
+            id.allSatisfy(\.isHexDigit)
+        {
+            keyID = id
+        }
+    }
+}

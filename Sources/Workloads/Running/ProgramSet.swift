@@ -1,0 +1,242 @@
+// Several programs of one workload, which share its network and its sidecar: what is to be started and ended, and when
+// the workload ends. Pure: time is an argument, and what is to be done comes back as orders.
+//
+// Theory of operation
+//
+//   idle ── due ──► running ── ended ──► idle, with a pause that doubles, or for good
+//
+//   One that needs others first is started once they have begun, or have ended with exit code 0.
+//
+//   Once those have ended for good that `ends` names, all others are asked to end, and after their patience the workload
+//   ends with what is left. Whoever asks the workload itself to end asks each of them, and none is started again.
+
+import Identity
+import Primitives
+
+/// How one of them is, for people who look.
+package struct ProgramStanding: Hashable, Sendable {
+    package var name: String
+    package var isRunning: Bool
+    /// It has ended, and is started again after a pause.
+    package var startsAgain: Bool
+    /// Since when, in milliseconds since 1970; 0 where nothing was started yet.
+    package var since: UInt64
+    package var restarts: UInt64
+    /// By wait(2), of its last run.
+    package var lastEnd: Int32?
+}
+
+package struct ProgramSet: Sendable {
+    package enum Order: Hashable, Sendable {
+        case start(Int)
+        /// Every one that runs.
+        case signal(Int32)
+    }
+
+    package enum Phase: Hashable, Sendable {
+        /// `due`: nil where it has ended for good.
+        case idle(due: MonotonicTime?)
+        case running(since: MonotonicTime)
+    }
+
+    package struct Entry: Sendable {
+        package let program: WorkloadProgram
+        package fileprivate(set) var phase: Phase
+        package fileprivate(set) var starts: UInt64 = 0
+        package fileprivate(set) var lastEnd: Int32?
+        fileprivate var failures: UInt64 = 0
+
+        package var isRunning: Bool { if case .running = phase { true } else { false } }
+        fileprivate var isOver: Bool { phase == .idle(due: nil) }
+    }
+
+    package private(set) var entries: [Entry]
+    private let ends: String
+    /// What the workload ends with, once that is decided.
+    private var decided: Int32?
+    /// Nothing is started any more.
+    private var isEnding = false
+    private var killAt: MonotonicTime?
+    /// Its wait status, once all is over.
+    package private(set) var outcome: Int32?
+
+    /// - Parameter ends: `all`, `any`, or the name of the program with which the workload ends.
+    package init(_ programs: [WorkloadProgram], ends: String, at now: MonotonicTime) {
+        entries = programs.map { Entry(program: $0, phase: .idle(due: now)) }
+        self.ends = ends
+    }
+
+    // MARK: What happens
+
+    package mutating func started(_ index: Int, at now: MonotonicTime) {
+        entries[index].phase = .running(since: now)
+        entries[index].starts += 1
+    }
+
+    package mutating func ended(_ index: Int, _ waitStatus: Int32, at now: MonotonicTime) {
+        var entry = entries[index]
+        if case .running(let since) = entry.phase, now - since >= Limits.restartPauseMaximum {
+            entry.failures = 0
+        }
+        entry.failures += 1
+        entry.lastEnd = waitStatus
+        let isAgain = !isEnding && entry.program.restart.isDue(after: waitStatus)
+        entry.phase = .idle(due: isAgain ? now + WorkloadSpec.Restart.pause(after: entry.failures) : nil)
+        entries[index] = entry
+    }
+
+    /// Somebody has asked the workload to end.
+    package mutating func end() {
+        isEnding = true
+        for index in entries.indices where !entries[index].isRunning {
+            entries[index].phase = .idle(due: nil)
+        }
+    }
+
+    // MARK: What is due
+
+    package mutating func orders(at now: MonotonicTime) -> [Order] {
+        var orders: [Order] = []
+        endHopeless()
+        if decided == nil, let status = decision {
+            decided = status
+            end()
+            killAt = now + Limits.programsEndingSpan
+            if entries.contains(where: \.isRunning) { orders.append(.signal(ProgramSet.terminate)) }
+        }
+        if let decided, killAt.map({ $0 <= now }) == true || !entries.contains(where: \.isRunning) {
+            outcome = decided
+            return []
+        }
+        for index in entries.indices where isMet(index) {
+            if case .idle(let due?) = entries[index].phase, due <= now { orders.append(.start(index)) }
+        }
+        return orders
+    }
+
+    // MARK: Needs
+
+    private func needed(by index: Int) -> [(entry: Entry, isCompleted: Bool)] {
+        entries[index].program.needs.compactMap { need in
+            entries.first { $0.program.name == need.name }.map { ($0, need.isCompleted) }
+        }
+    }
+
+    private func isMet(_ index: Int) -> Bool {
+        needed(by: index).allSatisfy { other, isCompleted in
+            isCompleted ? !other.isRunning && other.lastEnd == 0 : other.starts > 0
+        }
+    }
+
+    /// What needs one that has failed for good never begins, and is over with it.
+    private mutating func endHopeless() {
+        for _ in entries {
+            for index in entries.indices where entries[index].starts == 0 && !entries[index].isOver {
+                let isHopeless = needed(by: index).contains { other, isCompleted in
+                    other.isOver && (isCompleted ? other.lastEnd != 0 : other.starts == 0)
+                }
+                if isHopeless { entries[index].phase = .idle(due: nil) }
+            }
+        }
+    }
+
+    /// SIGTERM.
+    private static let terminate: Int32 = 15
+
+    /// What the workload ends with; nil while it goes on.
+    private var decision: Int32? {
+        let over = entries.filter(\.isOver)
+        switch ends {
+        case "any": return over.first?.lastEnd ?? (over.isEmpty ? nil : 0)
+        case "all":
+            guard entries.allSatisfy({ $0.isOver || $0.program.isHelper }) else { return nil }
+            return over.compactMap(\.lastEnd).first { $0 != 0 } ?? 0
+        default:
+            // Without it the others have nobody to end with.
+            let named = entries.first { $0.program.name == ends }
+            guard named?.isOver == true || over.count == entries.count else { return nil }
+            return named?.lastEnd ?? 0
+        }
+    }
+
+    package var next: MonotonicTime? {
+        entries.indices.reduce(decided == nil ? nil : killAt) { next, index in
+            if case .idle(let due) = entries[index].phase, isMet(index) { .earlier(next, due) } else { next }
+        }
+    }
+
+    /// - Parameter wall: the time of day at `now`, in milliseconds since 1970.
+    package func standings(at now: MonotonicTime, wall: UInt64) -> [ProgramStanding] {
+        entries.map { entry in
+            var since: UInt64 = 0
+            if case .running(let begin) = entry.phase { since = wall - min(wall, (now - begin).milliseconds) }
+            return ProgramStanding(
+                name: entry.program.name, isRunning: entry.isRunning,
+                startsAgain: !entry.isRunning && !entry.isOver, since: since,
+                restarts: entry.starts > 0 ? entry.starts - 1 : 0, lastEnd: entry.lastEnd)
+        }
+    }
+}
+
+extension WorkloadSpec.Restart {
+    /// Whether a program is started again after such an end, by the status of wait(2).
+    package func isDue(after waitStatus: Int32) -> Bool {
+        switch self {
+        case .always: true
+        case .never: false
+        case .onFailure: !WorkloadSpec.Restart.isClean(waitStatus)
+        }
+    }
+
+    /// Exit code 0, or a signal that asks a program to end: SIGHUP, SIGINT, SIGPIPE, SIGTERM.
+    package static func isClean(_ waitStatus: Int32) -> Bool {
+        waitStatus == 0 || [1, 2, 13, 15].contains(waitStatus)
+    }
+
+    /// Before the next start, after so many ends in a row that nobody asked for.
+    package static func pause(after failures: UInt64) -> MonotonicTime.Span {
+        min(Limits.restartPause * (1 << min(max(failures, 1) - 1, 20)), Limits.restartPauseMaximum)
+    }
+}
+
+extension Limits {
+    package static let workloadProgramsMaximum = 32
+    /// What the others have to end in, once the workload does.
+    package static let programsEndingSpan = MonotonicTime.Span.seconds(10)
+}
+
+// MARK: - Encoding
+
+extension ProgramStanding {
+    package static func encoded(_ standings: [ProgramStanding]) -> [UInt8] {
+        CBOR.array(
+            standings.map {
+                .array([
+                    .text($0.name), .bool($0.isRunning), .unsigned($0.since), .unsigned($0.restarts),
+                    $0.lastEnd.map { .unsigned(UInt64(UInt32(bitPattern: $0))) } ?? .null,
+                    .bool($0.startsAgain),
+                ])
+            }
+        ).encoded()
+    }
+
+    /// Nil for what isn't a list of them.
+    package static func read(_ bytes: [UInt8]) -> [ProgramStanding]? {
+        guard case .array(let items)? = try? CBOR(canonical: bytes) else { return nil }
+        let standings = items.compactMap { item -> ProgramStanding? in
+            guard case .array(let parts) = item, parts.count == 6, case .text(let name) = parts[0],
+                case .bool(let startsAgain) = parts[5], case .bool(let isRunning) = parts[1],
+                case .unsigned(let since) = parts[2],
+                case .unsigned(let restarts) = parts[3]
+            else { return nil }
+            var end: Int32?
+            if case .unsigned(let status) = parts[4] {
+                end = Int32(bitPattern: UInt32(truncatingIfNeeded: status))
+            }
+            return ProgramStanding(
+                name: name, isRunning: isRunning, startsAgain: startsAgain, since: since, restarts: restarts,
+                lastEnd: end)
+        }
+        return standings.count == items.count ? standings : nil
+    }
+}

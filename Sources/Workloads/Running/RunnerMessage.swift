@@ -1,0 +1,318 @@
+// What `mesh` and mesh-runner say to each other, over the runner's socket: 4 bytes of length, big-endian, then one
+// of these. Each request has one answer.
+
+import Identity
+import Primitives
+
+package enum RunnerRequest: Hashable, Sendable {
+    /// What is kept here, and how it is.
+    case list
+    /// An order for this host alone, for one of mesh's own workloads. `restarts`: a program that runs by an earlier spec is
+    /// started anew; without it, it goes on.
+    case keep([UInt8], restarts: Bool)
+    /// End it, and forget it.
+    case forget(WorkloadName)
+    /// End one instance of this host, and start it at once.
+    case restart(Slot)
+    /// Take part in deciding which host of the domain runs what.
+    case takePart
+    /// A signed `PlacementOrder`, for all hosts.
+    case place([UInt8])
+    /// The order about this workload that holds; answered by `order`.
+    case order(WorkloadName)
+    /// The one that held before it.
+    case formerOrder(WorkloadName)
+    /// The next order of all that hold, or that held before, behind this key: answered by `tell`, or `done` at the end.
+    case orderAfter(String)
+    /// The signed order that held before the one that holds about its workload, signed anew.
+    case placeFormer([UInt8])
+    /// What each host of the domain has; answered by `hosts`.
+    case hosts
+    /// What all hosts of the domain are to run; answered by `placed`.
+    case placed
+    /// One of the requests about orders and hosts, for the orders of this host alone.
+    indirect case own(RunnerRequest)
+    /// The connection is that of the program at the hosts' shared state from now on. Nothing of it is answered; it is
+    /// told what to write there.
+    case relay
+    /// What stands there. An empty key: all that stood there at the beginning is told.
+    case told(key: String, value: [UInt8])
+}
+
+package enum RunnerAnswer: Hashable, Sendable {
+    case list([ManagedWorkload])
+    case done
+    /// What is the matter, and what to do.
+    case refused(String, fix: String)
+    /// A signed `PlacementOrder`; nil where there is none.
+    case order([UInt8]?)
+    /// Their host statuses, and whether each host answers.
+    case hosts([PlacedHost])
+    case placed(PlacedList)
+    /// Write this into the hosts' shared state; `beat` is only called out there.
+    case tell(key: String, value: [UInt8])
+}
+
+package struct PlacedHost: Hashable, Sendable {
+    /// A `HostStatus`.
+    package var hostStatus: [UInt8]
+    package var isAlive: Bool
+
+    package init(hostStatus: [UInt8], isAlive: Bool) {
+        (self.hostStatus, self.isAlive) = (hostStatus, isAlive)
+    }
+}
+
+/// One workload that a runner keeps.
+package struct ManagedWorkload: Hashable, Sendable {
+    package enum State: String, Sendable {
+        case running
+        case ending
+        /// It is started after a pause, or once its needs are met.
+        case waiting
+        /// It has ended, and was not to be started again.
+        case ended
+        /// Somebody stopped it.
+        case stopped
+    }
+
+    package var workload: WorkloadName
+    package var source: String
+    package var state: State
+    /// Its mesh-launch; 0 where none runs.
+    package var process: Int32
+    /// How long it is in this state; of one that waits, until the next start.
+    package var span: MonotonicTime.Span
+    /// Starts after the first one.
+    package var restarts: UInt64
+    /// How its last run ended; empty where none has.
+    package var lastEnd: String
+    /// Nil where nobody asks, or nothing runs.
+    package var health: Health?
+    /// Which of its instances, from 0 on.
+    package var number: UInt32 = 0
+    /// Whether the hosts of the domain have decided that it runs here.
+    package var isPlaced = false
+    /// When its schedule has it started next.
+    package var nextRun: WallTime?
+    /// It runs, and callers aren't to find it yet.
+    package var isUnready = false
+
+    /// How many instances there are and why, where that goes by their work; empty for all others.
+    package var scale = ""
+
+    package var slot: Slot { Slot(workload, number) }
+
+    package struct Health: Hashable, Sendable {
+        package enum State: String, Sendable {
+            /// No check was well yet, and it still has time.
+            case starting
+            case healthy
+            case unhealthy
+        }
+
+        package var state: State
+        /// What the last check that wasn't well has said.
+        package var reason: String
+
+        package init(state: State, reason: String) {
+            self.state = state
+            self.reason = reason
+        }
+    }
+
+    package init(
+        workload: WorkloadName, source: String, state: State, process: Int32, span: MonotonicTime.Span,
+        restarts: UInt64, lastEnd: String
+    ) {
+        self.workload = workload
+        self.source = source
+        self.state = state
+        self.process = process
+        self.span = span
+        self.restarts = restarts
+        self.lastEnd = lastEnd
+    }
+}
+
+// MARK: - Encoding: an array of kind and fields
+
+extension RunnerRequest {
+    package func encoded() -> [UInt8] {
+        func about(_ kind: UInt64, _ name: WorkloadName) -> CBOR {
+            .array([.unsigned(kind), .text(name.namespace), .text(name.name)])
+        }
+        let item: CBOR =
+            switch self {
+            case .list: .array([.unsigned(1)])
+            case .keep(let spec, let restarts): .array([.unsigned(2), .bytes(spec), .bool(restarts)])
+            case .forget(let name): about(5, name)
+            case .restart(let slot): .array([.unsigned(120), slot.item])
+            case .takePart: .array([.unsigned(6)])
+            case .place(let order): .array([.unsigned(7), .bytes(order)])
+            case .order(let name): about(8, name)
+            case .formerOrder(let name): about(13, name)
+            case .orderAfter(let key): .array([.unsigned(40), .text(key)])
+            case .placeFormer(let order): .array([.unsigned(41), .bytes(order)])
+            case .hosts: .array([.unsigned(9)])
+            case .own(let request): .array([.unsigned(15), .bytes(request.encoded())])
+            case .relay: .array([.unsigned(11)])
+            case .placed: .array([.unsigned(14)])
+            case .told(let key, let value): .array([.unsigned(12), .text(key), .bytes(value)])
+            }
+        return item.encoded()
+    }
+
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        guard case .array(let parts) = try CBOR(canonical: bytes), case .unsigned(let kind)? = parts.first
+        else { throw .unexpected(field: "request") }
+        switch (kind, parts.count) {
+        case (1, 1): self = .list
+        case (2, 3):
+            guard case .bytes(let spec) = parts[1], case .bool(let restarts) = parts[2] else {
+                throw .unexpected(field: "wish")
+            }
+            self = .keep(spec, restarts: restarts)
+        case (120, 2): self = .restart(try Slot(parts[1]))
+        case (6, 1): self = .takePart
+        case (9, 1): self = .hosts
+        case (11, 1): self = .relay
+        case (14, 1): self = .placed
+        case (15, 2):
+            // One level of it, whatever is sent.
+            guard case .bytes(let inner) = parts[1], !inner.starts(with: [0x82, 15]) else {
+                throw .unexpected(field: "request")
+            }
+            self = .own(try RunnerRequest(canonical: inner))
+        case (7, 2):
+            guard case .bytes(let order) = parts[1] else { throw .unexpected(field: "order") }
+            self = .place(order)
+        case (40, 2):
+            guard case .text(let key) = parts[1] else { throw .unexpected(field: "key") }
+            self = .orderAfter(key)
+        case (41, 2):
+            guard case .bytes(let order) = parts[1] else { throw .unexpected(field: "order") }
+            self = .placeFormer(order)
+        case (12, 3):
+            guard case .text(let key) = parts[1], case .bytes(let value) = parts[2] else {
+                throw .unexpected(field: "news")
+            }
+            self = .told(key: key, value: value)
+        case (5, 3), (8, 3), (13, 3):
+            guard case .text(let namespace) = parts[1], case .text(let name) = parts[2],
+                let workload = try? WorkloadName(namespace: namespace, name: name)
+            else { throw .unexpected(field: "name") }
+            switch kind {
+            case 5: self = .forget(workload)
+            case 8: self = .order(workload)
+            default: self = .formerOrder(workload)
+            }
+        default: throw .unexpected(field: "request")
+        }
+    }
+}
+
+extension RunnerAnswer {
+    package func encoded() -> [UInt8] {
+        let item: CBOR =
+            switch self {
+            case .list(let kept): .array([.unsigned(1), .array(kept.map(\.item))])
+            case .done: .array([.unsigned(2)])
+            case .refused(let why, let fix): .array([.unsigned(3), .text(why), .text(fix)])
+            case .order(let order): .array([.unsigned(4), order.map { .bytes($0) } ?? .null])
+            case .hosts(let hosts):
+                .array([
+                    .unsigned(5), .array(hosts.map { .array([.bytes($0.hostStatus), .bool($0.isAlive)]) }),
+                ])
+            case .tell(let key, let value): .array([.unsigned(7), .text(key), .bytes(value)])
+            case .placed(let list): .array([.unsigned(8), list.item])
+            }
+        return item.encoded()
+    }
+
+    package init(canonical bytes: [UInt8]) throws(CBORError) {
+        guard case .array(let parts) = try CBOR(canonical: bytes) else { throw .unexpected(field: "answer") }
+        switch (parts.first, parts.count) {
+        case (.unsigned(1), 2):
+            guard case .array(let items) = parts[1] else { throw .unexpected(field: "list") }
+            var kept: [ManagedWorkload] = []
+            for item in items { kept.append(try ManagedWorkload(item)) }
+            self = .list(kept)
+        case (.unsigned(2), 1): self = .done
+        case (.unsigned(3), 3):
+            guard case .text(let why) = parts[1], case .text(let fix) = parts[2] else {
+                throw .unexpected(field: "refusal")
+            }
+            self = .refused(why, fix: fix)
+        case (.unsigned(4), 2):
+            if case .bytes(let order) = parts[1] { self = .order(order) } else { self = .order(nil) }
+        case (.unsigned(5), 2): self = .hosts(try RunnerAnswer.hosts(parts[1]))
+        case (.unsigned(7), 3):
+            guard case .text(let key) = parts[1], case .bytes(let value) = parts[2] else {
+                throw .unexpected(field: "what to write")
+            }
+            self = .tell(key: key, value: value)
+        case (.unsigned(8), 2): self = .placed(try PlacedList(parts[1]))
+        default: throw .unexpected(field: "answer")
+        }
+    }
+}
+
+extension RunnerAnswer {
+    private static func hosts(_ item: CBOR) throws(CBORError) -> [PlacedHost] {
+        guard case .array(let items) = item else { throw .unexpected(field: "hosts") }
+        var hosts: [PlacedHost] = []
+        for item in items {
+            guard case .array(let parts) = item, parts.count >= 2, case .bytes(let hostStatus) = parts[0],
+                case .bool(let isAlive) = parts[1]
+            else { throw .unexpected(field: "host") }
+            hosts.append(PlacedHost(hostStatus: hostStatus, isAlive: isAlive))
+        }
+        return hosts
+    }
+}
+
+extension ManagedWorkload {
+    fileprivate var item: CBOR {
+        var fields = CBORFields()
+        fields[0] = .text(workload.namespace)
+        fields[1] = .text(workload.name)
+        fields[2] = .text(source)
+        fields[3] = .text(state.rawValue)
+        fields[4] = .unsigned(UInt64(UInt32(bitPattern: process)))
+        fields[5] = .unsigned(span.nanoseconds)
+        fields[6] = .unsigned(restarts)
+        fields[7] = .text(lastEnd)
+        if number > 0 { fields[10] = .unsigned(UInt64(number)) }
+        if isPlaced { fields[11] = .bool(true) }
+        if isUnready { fields[13] = .bool(true) }
+        if !scale.isEmpty { fields[14] = .text(scale) }
+        fields[12] = nextRun.map { .unsigned(UInt64(max(0, $0.milliseconds))) }
+        fields[8] = health.map { .array([.text($0.state.rawValue), .text($0.reason)]) }
+        return fields.item
+    }
+
+    fileprivate init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(item, of: "workload")
+        let namespace = try fields.text(0, "namespace")
+        let name = try fields.text(1, "name")
+        guard let workload = try? WorkloadName(namespace: namespace, name: name),
+            let state = State(rawValue: try fields.text(3, "state"))
+        else { throw .unexpected(field: "workload") }
+        self.init(
+            workload: workload, source: try fields.text(2, "source"), state: state,
+            process: Int32(bitPattern: try fields.integer(4, "process", as: UInt32.self)),
+            span: MonotonicTime.Span(nanoseconds: try fields.unsigned(5, "span")),
+            restarts: try fields.unsigned(6, "restarts"), lastEnd: try fields.text(7, "last end"))
+        if case .array(let parts)? = fields[8], parts.count == 2, case .text(let state) = parts[0],
+            let state = Health.State(rawValue: state), case .text(let reason) = parts[1]
+        {
+            health = Health(state: state, reason: reason)
+        }
+        if fields[10] != nil { number = try fields.integer(10, "number", as: UInt32.self) }
+        isPlaced = fields[11] == .bool(true)
+        isUnready = fields[13] == .bool(true)
+        if fields[14] != nil { scale = try fields.text(14, "scale") }
+        if case .unsigned(let time)? = fields[12] { nextRun = WallTime(milliseconds: Int64(clamping: time)) }
+    }
+}

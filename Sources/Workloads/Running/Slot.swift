@@ -1,0 +1,35 @@
+// One of a workload's instances, by its number.
+
+import Identity
+import Primitives
+
+package struct Slot: Hashable, Comparable, Sendable, CustomStringConvertible {
+    package var workload: WorkloadName
+    /// From 0 on.
+    package var number: UInt32
+
+    package init(_ workload: WorkloadName, _ number: UInt32 = 0) {
+        self.workload = workload
+        self.number = number
+    }
+
+    /// `shop/web`, `shop/web.2`, `shop/web.3`.
+    package var description: String { number == 0 ? "\(workload)" : "\(workload).\(UInt64(number) + 1)" }
+
+    package static func < (left: Slot, right: Slot) -> Bool {
+        (left.workload, left.number) < (right.workload, right.number)
+    }
+
+    package var item: CBOR {
+        .array([.text(workload.namespace), .text(workload.name), .unsigned(UInt64(number))])
+    }
+
+    package init(_ item: CBOR) throws(CBORError) {
+        guard case .array(let parts) = item, parts.count >= 3, case .text(let namespace) = parts[0],
+            case .text(let name) = parts[1], case .unsigned(let value) = parts[2],
+            let number = UInt32(exactly: value),
+            let workload = try? WorkloadName(namespace: namespace, name: name)
+        else { throw .unexpected(field: "slot") }
+        self.init(workload, number)
+    }
+}

@@ -1,0 +1,200 @@
+// One entry of `programs:`: what it runs, in whose files, and after which others. Pure.
+
+import Identity
+import Primitives
+
+package struct WorkloadProgram: Hashable, Sendable {
+    /// Another program of the workload that has to be first: begun, or ended with exit code 0.
+    package struct Need: Hashable, Sendable {
+        package var name: String
+        package var isCompleted: Bool
+
+        package init(name: String, isCompleted: Bool) { (self.name, self.isCompleted) = (name, isCompleted) }
+    }
+
+    package var name: String
+    /// Empty for what its image says.
+    package var command: [String]
+    /// `NAME=value`, beside the workload's own.
+    package var environment: [String] = []
+    /// Seen from where the workload begins; nil for there.
+    package var folder: String?
+    package var restart = WorkloadSpec.Restart.always
+    /// What it has of an image of its own; without a name, it has the workload's files.
+    package var image = ImageSettings()
+    /// Of that image.
+    package var user = WorkloadConfiguration.User.automatic
+    package var needs: [Need] = []
+    /// It is there for the others, and ends with them.
+    package var isHelper = false
+    /// Where it fails, this program alone is started anew.
+    package var health: HealthCheck?
+    /// Until it is well, callers don't find the workload.
+    package var readiness: HealthCheck?
+
+    package init(name: String, command: [String]) {
+        self.name = name
+        self.command = command
+    }
+
+    package var hasImage: Bool { !image.name.isEmpty }
+}
+
+extension WorkloadConfiguration {
+    /// What would run were this program the only one, with its image as the workload's.
+    package func alone(_ program: WorkloadProgram) -> WorkloadConfiguration {
+        var own = self
+        own.image = program.image
+        own.image.environment = image.environment + program.environment
+        own.image.folder = program.folder ?? ""
+        own.image.hostName = image.hostName
+        (own.command, own.user, own.programs, own.ends) = (program.command, program.user, [], "all")
+        return own
+    }
+
+    /// The program whose files are the workload's, where all have images and the workload itself names none.
+    package var leader: WorkloadProgram? {
+        image.name.isEmpty && programs.allSatisfy(\.hasImage) ? programs.first : nil
+    }
+
+    /// Of the workload and of its programs.
+    package var images: [ImageSettings] { ([image] + programs.map(\.image)).filter { !$0.name.isEmpty } }
+}
+
+// MARK: - Encoding
+
+extension WorkloadProgram {
+    var item: CBOR {
+        var parts: [CBOR] = [
+            .text(name), .array(command.map { .text($0) }), .array(environment.map { .text($0) }),
+            folder.map { .text($0) } ?? .null, .text(restart.rawValue),
+        ]
+        // What earlier versions don't know stands only where it says something.
+        let isChecked = health != nil || readiness != nil
+        if hasImage || !needs.isEmpty || isHelper || isChecked {
+            parts += [
+                image.item, .text(user.spelling), .array(needs.map { .text($0.spelling) }), .bool(isHelper),
+            ]
+        }
+        if isChecked { parts += [health?.item ?? .null, readiness?.item ?? .null] }
+        return .array(parts)
+    }
+
+    init(_ item: CBOR) throws(CBORError) {
+        func texts(_ item: CBOR) throws(CBORError) -> [String] {
+            guard case .array(let items) = item else { throw .unexpected(field: "programs") }
+            var texts: [String] = []
+            for item in items {
+                guard case .text(let text) = item else { throw .unexpected(field: "programs") }
+                texts.append(text)
+            }
+            return texts
+        }
+        guard case .array(let parts) = item, parts.count >= 5, case .text(let name) = parts[0],
+            case .text(let word) = parts[4], let restart = WorkloadSpec.Restart(rawValue: word)
+        else { throw .unexpected(field: "programs") }
+        self.init(name: name, command: try texts(parts[1]))
+        environment = try texts(parts[2])
+        if case .text(let folder) = parts[3] { self.folder = folder }
+        self.restart = restart
+        if parts.count >= 9 {
+            image = try ImageSettings(parts[5])
+            guard case .text(let user) = parts[6], case .bool(let isHelper) = parts[8] else {
+                throw .unexpected(field: "programs")
+            }
+            self.user = WorkloadConfiguration.User(spelling: user)
+            self.isHelper = isHelper
+            for text in try texts(parts[7]) {
+                guard let need = try? Need(parsing: text) else { throw .unexpected(field: "programs") }
+                needs.append(need)
+            }
+        }
+        if parts.count >= 11 {
+            health = parts[9] == .null ? nil : try HealthCheck(parts[9])
+            readiness = parts[10] == .null ? nil : try HealthCheck(parts[10])
+        }
+        guard !command.isEmpty || hasImage else { throw .unexpected(field: "programs") }
+    }
+}
+
+// MARK: - Text
+
+extension WorkloadProgram.Need {
+    /// `proxy`, or `migrate:completed`.
+    package init(parsing text: String) throws(ConfigurationError) {
+        let parts = text.split(separator: ":", omittingEmptySubsequences: false).map(String.init)
+        guard parts.count == 1 || parts.count == 2 && ["started", "completed"].contains(parts[1]) else {
+            throw ConfigurationError(
+                "\"\(text)\" is no program that can be first", fix: "write NAME, or NAME:completed")
+        }
+        self.init(
+            name: try ConfigurationGrammar.programName(parts[0]), isCompleted: parts.last == "completed")
+    }
+
+    var spelling: String { isCompleted ? name + ":completed" : name }
+}
+
+extension WorkloadProgram {
+    /// Keys that say of one program's image what they say of a workload's.
+    package static let imageKeys = [
+        "image", "entrypoint", "user", "volumes", "devices", "capabilities", "read-only", "stop-signal",
+    ]
+
+    /// As a config file has it.
+    var value: ConfigurationValue {
+        var fields: [(name: String, value: ConfigurationValue)] = []
+        if !command.isEmpty { fields.append(("command", .list(command.map { .text($0) }))) }
+        if !environment.isEmpty { fields.append(("environment", .list(environment.map { .text($0) }))) }
+        if let folder { fields.append(("folder", .text(folder))) }
+        fields.append(("restart", .text(restart.rawValue)))
+        if hasImage, let place = try? WorkloadName(namespace: "default", name: "program") {
+            let none = WorkloadConfiguration(workload: place)
+            var own = none
+            (own.image, own.user) = (image, user)
+            for name in WorkloadProgram.imageKeys {
+                guard let key = ConfigurationKey.named(name), key.differs(none, own) else { continue }
+                fields.append((name, key.value(own)))
+            }
+        }
+        if !needs.isEmpty { fields.append(("needs", .list(needs.map { .text($0.spelling) }))) }
+        if isHelper { fields.append(("helper", .text("true"))) }
+        if let health { fields.append(("health", health.value)) }
+        if let readiness { fields.append(("ready", readiness.value)) }
+        return .fields([(name, .fields(fields))])
+    }
+}
+
+extension ConfigurationGrammar {
+    /// `worker: python3 worker.py`, as a line of a Procfile. A command with what only a shell understands has one.
+    static func program(_ text: String) throws(ConfigurationError) -> WorkloadProgram {
+        guard let colon = text.firstIndex(of: ":") else {
+            throw ConfigurationError("\"\(text)\" names no program", fix: "write NAME: COMMAND")
+        }
+        let command = words(ofCommand: String(text[text.index(after: colon)...]))
+        guard !command.isEmpty else {
+            throw ConfigurationError("\"\(text)\" has no command", fix: "write NAME: COMMAND")
+        }
+        return WorkloadProgram(name: try programName(String(text[..<colon])), command: command)
+    }
+
+    package static func programName(_ text: String) throws(ConfigurationError) -> String {
+        let isLabel =
+            !text.isEmpty && text.utf8.count <= Limits.nameBytesMaximum
+            && text.utf8.allSatisfy {
+                (UInt8(ascii: "a")...UInt8(ascii: "z")).contains($0)
+                    || (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0) || $0 == UInt8(ascii: "-")
+            }
+        guard isLabel, !["all", "any"].contains(text) else {
+            throw ConfigurationError(
+                "\"\(text)\" can't be a program's name",
+                fix: "write 1 to 63 of a-z, 0-9 and -, but neither all nor any")
+        }
+        return text
+    }
+
+    package static func words(ofCommand text: String) -> [String] {
+        let isPlain = !text.contains { "$&|;<>()*?[]~\"'`\\{}#!=\t\n".contains($0) }
+        let words = text.split(separator: " ").map(String.init)
+        return isPlain ? words : ["/bin/sh", "-c", text]
+    }
+}

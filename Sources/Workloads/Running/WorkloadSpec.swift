@@ -1,0 +1,209 @@
+// The spec of one workload, as `mesh apply` read it: its config, and the conditions of its start.
+
+import Identity
+import Primitives
+
+package struct WorkloadSpec: Hashable, Sendable {
+    /// After which ends the program is started again.
+    package enum Restart: String, Sendable {
+        case always
+        /// Not after exit code 0, nor after a signal that asks a program to end.
+        case onFailure = "on-failure"
+        case never
+    }
+
+    package var workload: WorkloadName
+    /// A config file for mesh-launch, byte for byte.
+    package var configuration: [UInt8]
+    /// The file that this was read from.
+    package var source: String
+    /// The folder that the program begins in.
+    package var folder: String
+    /// `NAME=value`: variables that the source sets.
+    package var environment: [String] = []
+    /// The same, from where it was applied: `PATH`, the language. A change of them alone restarts nothing.
+    package var surroundings: [String] = []
+    package var restart = Restart.always
+    /// How long the program may take to end once it is asked to.
+    package var patience = Limits.endingSpan
+    package var preparation = Preparation()
+    /// Whether its output has a log though its config names none.
+    package var keepsLog = false
+    package var health: HealthCheck?
+    /// Of a compose file's service. Only `mesh apply` reads them, and they are no part of its version.
+    package var networks: [NetworkMembership] = []
+    /// What has to be before it is started.
+    package var needs: [Need] = []
+    /// When it is started; else it is kept running.
+    package var schedule = Schedule()
+    /// When callers are to find it.
+    package var readiness: Readiness?
+    /// Of each of several programs that has its own.
+    package var checks: [ProgramChecks] = []
+    /// How many instances there are, and where.
+    package var place = PlaceSettings()
+    /// Named volumes that it has, as `NAMESPACE/NAME`.
+    package var volumes: [String] = []
+    /// Programs of the host's that it runs, as it names them.
+    package var programs: [String] = []
+    /// Files, folders and devices that its host has to have. Earlier releases take a CDI name for a file, and so refuse it.
+    package var paths: [String] = []
+    /// Volumes that are one small file, and come along.
+    package var files: [CarriedFile] = []
+    /// The config in its canonical form, which spares the host that runs it a process; empty where it is to be made there.
+    package var compiled: [UInt8] = []
+    /// See `launchVersion`; nil in specs of earlier releases.
+    package var statedLaunchVersion: UInt64?
+    /// False for a workload that an earlier release applied first: it keeps the original range on every host. No part of its version.
+    package var hasPrivateAddresses = false
+    /// The ports that each host's gateway opens for it. They stand beside the config, and are no part of its version.
+    package var published: [Publication] = []
+    /// `NAME=value`, for the Docker API; empty in projects that have none. They are no part of its version either.
+    package var labels: [String] = []
+    /// Settings of its file that have no effect, for `mesh check`. They are no part of its version either.
+    package var ignoredSettings: [ConfigurationError] = []
+
+    package init(workload: WorkloadName, configuration: [UInt8], source: String, folder: String) {
+        self.workload = workload
+        self.configuration = configuration
+        self.source = source
+        self.folder = folder
+    }
+}
+
+extension WorkloadSpec {
+    private enum Key {
+        static let namespace: UInt64 = 2
+        static let name: UInt64 = 3
+        static let configuration: UInt64 = 4
+        static let source: UInt64 = 5
+        static let folder: UInt64 = 6
+        static let environment: UInt64 = 7
+        static let surroundings: UInt64 = 8
+        static let restart: UInt64 = 9
+        static let patience: UInt64 = 10
+        static let preparation: UInt64 = 11
+        static let keepsLog: UInt64 = 12
+        /// Even ones from 64 on are passed over by runners that don't know them.
+        static let health: UInt64 = 64
+        static let needs: UInt64 = 66
+        static let networks: UInt64 = 238
+        static let place: UInt64 = 68
+        static let volumes: UInt64 = 70
+        static let programs: UInt64 = 72
+        static let paths: UInt64 = 74
+        static let files: UInt64 = 76
+        static let schedule: UInt64 = 78
+        static let readiness: UInt64 = 80
+        static let compiled: UInt64 = 82
+        static let hasPrivateAddresses: UInt64 = 210
+        static let checks: UInt64 = 84
+        static let published: UInt64 = 140
+        static let labels: UInt64 = 200
+        static let launchVersion: UInt64 = 86
+        static let ignoredSettings: UInt64 = 88
+    }
+
+    package func encoded() -> [UInt8] {
+        var fields = VersionedFields()
+        fields.known[Key.namespace] = .text(workload.namespace)
+        fields.known[Key.name] = .text(workload.name)
+        fields.known[Key.configuration] = .bytes(configuration)
+        fields.known[Key.source] = .text(source)
+        fields.known[Key.folder] = .text(folder)
+        fields.known[Key.environment] = .array(environment.map { .text($0) })
+        fields.known[Key.surroundings] = .array(surroundings.map { .text($0) })
+        fields.known[Key.restart] = .text(restart.rawValue)
+        fields.known[Key.patience] = .unsigned(patience.milliseconds)
+        if preparation != Preparation() { fields.known[Key.preparation] = preparation.item }
+        if keepsLog { fields.known[Key.keepsLog] = .bool(true) }
+        if hasPrivateAddresses { fields.known[Key.hasPrivateAddresses] = .bool(true) }
+        fields.known[Key.health] = health.map(\.item)
+        if !needs.isEmpty { fields.known[Key.needs] = .array(needs.map(\.item)) }
+        if !networks.isEmpty { fields.known[Key.networks] = .array(networks.map(\.item)) }
+        if place != PlaceSettings() { fields.known[Key.place] = place.item }
+        if !volumes.isEmpty { fields.known[Key.volumes] = .array(volumes.map { .text($0) }) }
+        if !labels.isEmpty { fields.known[Key.labels] = .array(labels.map { .text($0) }) }
+        if !paths.isEmpty { fields.known[Key.paths] = .array(paths.map { .text($0) }) }
+        if !files.isEmpty { fields.known[Key.files] = .array(files.map(\.item)) }
+        if schedule != Schedule() { fields.known[Key.schedule] = schedule.item }
+        fields.known[Key.readiness] = readiness.map(\.item)
+        if !checks.isEmpty { fields.known[Key.checks] = .array(checks.map(\.item)) }
+        if !compiled.isEmpty { fields.known[Key.compiled] = .bytes(compiled) }
+        if !programs.isEmpty { fields.known[Key.programs] = .array(programs.map { .text($0) }) }
+        fields.known[Key.launchVersion] = statedLaunchVersion.map { .unsigned($0) }
+        if !published.isEmpty { fields.known[Key.published] = .array(published.map(\.item)) }
+        if !ignoredSettings.isEmpty {
+            fields.known[Key.ignoredSettings] = .array(
+                ignoredSettings.flatMap { [.text($0.what), .text($0.fix)] })
+        }
+        return fields.encoded()
+    }
+
+    package init(canonical bytes: [UInt8]) throws(VersionedFields.Refusal) {
+        let fields = try VersionedFields(
+            canonical: bytes, of: "wish", keys: Key.namespace...Key.keepsLog,
+            later: [
+                Key.health, Key.needs, Key.place, Key.volumes, Key.programs, Key.paths, Key.files,
+                Key.schedule, Key.readiness, Key.labels, Key.hasPrivateAddresses, Key.networks,
+                Key.published, Key.compiled, Key.checks, Key.launchVersion, Key.ignoredSettings,
+            ]
+        ).known
+        do throws(CBORError) {
+            let namespace = try fields.text(Key.namespace, "namespace")
+            let name = try fields.text(Key.name, "name")
+            guard let workload = try? WorkloadName(namespace: namespace, name: name) else {
+                throw .unexpected(field: "name")
+            }
+            self.init(
+                workload: workload, configuration: try fields.bytes(Key.configuration, "configuration"),
+                source: try fields.text(Key.source, "source"), folder: try fields.text(Key.folder, "folder"))
+            environment = try fields.texts(Key.environment, "environment")
+            surroundings = try fields.texts(Key.surroundings, "surroundings")
+            guard let restart = Restart(rawValue: try fields.text(Key.restart, "restart")) else {
+                throw .unexpected(field: "restart")
+            }
+            self.restart = restart
+            let patience = try fields.integer(Key.patience, "patience", as: UInt32.self)
+            self.patience = .milliseconds(UInt64(patience))
+            if let item = fields[Key.preparation] { preparation = try Preparation(item) }
+            keepsLog = fields[Key.keepsLog] == .bool(true)
+            hasPrivateAddresses = fields[Key.hasPrivateAddresses] == .bool(true)
+            if let item = fields[Key.health] { health = try HealthCheck(item) }
+            if fields[Key.needs] != nil {
+                for item in try fields.array(Key.needs, "needs") { needs.append(try Need(item)) }
+            }
+            if fields[Key.networks] != nil {
+                for item in try fields.array(Key.networks, "networks") {
+                    networks.append(try NetworkMembership(item))
+                }
+            }
+            if let item = fields[Key.place] { place = try PlaceSettings(item) }
+            if let item = fields[Key.schedule] { schedule = try Schedule(item) }
+            if let item = fields[Key.readiness] { readiness = try Readiness(item) }
+            if fields[Key.checks] != nil {
+                for item in try fields.array(Key.checks, "checks") { checks.append(try ProgramChecks(item)) }
+            }
+            if fields[Key.volumes] != nil { volumes = try fields.texts(Key.volumes, "volumes") }
+            if fields[Key.labels] != nil { labels = try fields.texts(Key.labels, "labels") }
+            if fields[Key.paths] != nil { paths = try fields.texts(Key.paths, "paths") }
+            if fields[Key.files] != nil {
+                for item in try fields.array(Key.files, "files") { files.append(try CarriedFile(item)) }
+            }
+            if fields[Key.published] != nil {
+                for item in try fields.array(Key.published, "published") {
+                    published.append(try Publication(item))
+                }
+            }
+            if case .bytes(let bytes)? = fields[Key.compiled] { compiled = bytes }
+            if fields[Key.programs] != nil { programs = try fields.texts(Key.programs, "programs") }
+            if case .unsigned(let number)? = fields[Key.launchVersion] { statedLaunchVersion = number }
+            if fields[Key.ignoredSettings] != nil {
+                let texts = try fields.texts(Key.ignoredSettings, "ignored settings")
+                ignoredSettings = stride(from: 1, to: texts.count, by: 2).map {
+                    ConfigurationError(texts[$0 - 1], fix: texts[$0])
+                }
+            }
+        } catch { throw .malformed(error) }
+    }
+}
