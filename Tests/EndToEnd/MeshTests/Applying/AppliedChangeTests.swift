@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct AppliedChangeTests {
     private static let idle = "command: [sh, -c, 'trap exit TERM; sleep 600 & wait']"
 

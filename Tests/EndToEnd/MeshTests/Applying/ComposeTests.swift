@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct ComposeTests {
     /// Files in a folder of their own, which is the project's name.
     private func write(_ mesh: Mesh, _ files: [String: String]) throws -> String {

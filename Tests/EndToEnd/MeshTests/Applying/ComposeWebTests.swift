@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct ComposeWebTests {
     private static let php = """
         modules=$(php -r 'echo ini_get("extension_dir");'); mkdir -p .$modules

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct DockerAPITests {
     private static func shop(user: String = "0", colour: String = "red", hosts: [String] = ["", ""]) -> String
     {

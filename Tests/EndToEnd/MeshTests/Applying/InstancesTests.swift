@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct InstancesTests {
     private func kept(_ mesh: Mesh, _ name: String) async throws -> [JSON] {
         try JSON(parsing: try await mesh.host("mesh", "ps", "--json").output)["workloads"].list.filter {

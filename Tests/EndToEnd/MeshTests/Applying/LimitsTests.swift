@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct LimitsTests {
     /// Groups of the test's own in the older trees, so that what mesh makes lies below them.
     private struct Nest {

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct ManifestTests {
     /// Says its version; at /all also that of whichever `reviews` answers.
     private static let server = """

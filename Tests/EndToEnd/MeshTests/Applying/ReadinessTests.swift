@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct ReadinessTests {
     @Test("an unready program isn't found, and its other instance takes the flows", arguments: Setting.one)
     func finds(_ setting: Setting) async throws {

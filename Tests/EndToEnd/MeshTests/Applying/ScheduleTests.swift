@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct ScheduleTests {
     @Test("a program with a schedule runs at its times and on demand, and its next time is shown")
     func runs() async throws {

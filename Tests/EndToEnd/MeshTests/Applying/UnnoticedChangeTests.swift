@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct UnnoticedChangeTests {
     /// Answers with its argument. At SIGTERM it closes its port, finishes the connections that it has accepted, and lingers.
     static let server = """

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct LogsTests {
     @Test(
         "both streams and the end are there while it runs, after it, and after the next start",

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct PageTests {
     @Test(
         "its word lets one browser in; others, other sites and other names get nothing",

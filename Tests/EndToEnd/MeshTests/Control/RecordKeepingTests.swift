@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct RecordKeepingTests {
     @Test(
         "every series is signed to its end, over a sidecar that was killed and replaced",

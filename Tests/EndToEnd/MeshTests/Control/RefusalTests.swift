@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct RefusalTests {
     private func refusals(_ mesh: Mesh, of name: String) -> [JSON] {
         mesh.records(of: name).filter { $0["event"].text == "denied" && $0["tried"].text != nil }

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct ReloadTests {
     @Test("an invalid file is refused with its line, and the old one stays", arguments: Setting.one)
     func invalid(_ setting: Setting) async throws {

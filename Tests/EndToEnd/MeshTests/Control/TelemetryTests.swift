@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct TelemetryTests {
     /// Answers with the headers that it was sent.
     private static let echo = """

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct MissingLibraryTests {
     @Test("a launch that needs libslirp names the missing package once", arguments: [Setting(.slirp, .root)])
     func libslirp(_ setting: Setting) async throws {

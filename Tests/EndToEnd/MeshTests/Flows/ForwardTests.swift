@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct ForwardTests {
     /// Starts it, and waits until the port is open.
     private func forward(_ mesh: Mesh, _ words: String...) async throws -> (command: Running, port: UInt16) {

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct FoundPortsTests {
     @Test(
         "accepts alone is enough: ports are found as they open, but for those on loopback",

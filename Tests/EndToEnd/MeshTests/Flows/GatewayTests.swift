@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct GatewayTests {
     /// At 7000 it names its client and then echoes; at 7001 it answers datagrams with their sender.
     static let server = """

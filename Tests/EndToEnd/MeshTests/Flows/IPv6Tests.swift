@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct IPv6Tests {
     @Test("a name has an IPv6 address, which has the name", arguments: Setting.onVeth)
     func names(_ setting: Setting) async throws {

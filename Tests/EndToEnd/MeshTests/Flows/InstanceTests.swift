@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct InstanceTests {
     private static let serve = """
         import socket

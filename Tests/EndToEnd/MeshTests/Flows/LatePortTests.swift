@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct LatePortTests {
     /// Takes one connection, once a line has come.
     private static let sink = """

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct OwnNetworkTests {
     static let unpinned = ["MESH_ADDRESSES": ""]
 

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct PublishTests {
     /// Says who calls, and then whatever it is told.
     private static let echo = """

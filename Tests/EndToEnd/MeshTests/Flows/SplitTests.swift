@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct SplitTests {
     @Test("shares hold to a percent, and a version's name leads to it alone", arguments: Setting.pairs)
     func split(_ setting: Setting) async throws {

@@ -35,7 +35,8 @@ enum Executables {
         return folder
     }
 
-    /// Executables that run as workloads. A link changes a file's ctime, and a launch refuses a file that changes meanwhile.
+    /// Executables that run as workloads. A link changes a file's ctime, so that each launch would hash it again,
+    /// and a released launcher may refuse it.
     private static let launched = ["mesh", "mesh-runner"]
     /// Copies of those, by their names. A copy is free again once its mesh has removed the link.
     private static let copies = Mutex<[String: [String]]>([:])

@@ -1,21 +1,22 @@
-import Glibc
-import Testing
+import Synchronization
 
-/// A TCP port of the host that nobody has at this moment.
+/// Ports of the host that nobody has, and that no other test gets.
 enum FreePort {
+    /// Below the ports that the kernel hands out, which any sidecar or client could take before the test binds its own.
+    private static let range = 20_000..<32_000
+    private static let counter = Atomic<Int>(Int.random(in: 0..<range.count))
+
     static func next() throws -> UInt16 {
-        let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        defer { close(listener) }
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
-        var size = socklen_t(MemoryLayout<sockaddr_in>.size)
-        let result = withUnsafeMutablePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) { address in
-                bind(listener, address, size) == 0 && getsockname(listener, address, &size) == 0
-            }
+        for _ in range {
+            let port = UInt16(range.lowerBound + counter.add(1, ordering: .relaxed).newValue % range.count)
+            if isFree(port) { return port }
         }
-        try #require(result)
-        return UInt16(bigEndian: address.sin_port)
+        throw HarnessError("no port in \(range) is free")
+    }
+
+    /// Reads the kernel's tables. A socket that tried the port could live on in a child that another thread is starting.
+    private static func isFree(_ port: UInt16) -> Bool {
+        let suffix = ":\(String(port, radix: 16, uppercase: true)) "
+        return !["tcp", "tcp6", "udp", "udp6"].contains { ProcessFile.read("/proc/net/\($0)").holds(suffix) }
     }
 }

@@ -15,7 +15,7 @@ struct Host {
 
     init(_ name: String, _ root: Person) async throws {
         self.name = name
-        mesh = try Mesh(person: root, datapath: .veth)
+        mesh = try Mesh(name: name, person: root, datapath: .veth)
         network = mesh.folder.split(separator: "/").last! + "-\(name)"
         try makeDisk()
         try await ip("netns", "add", network)
@@ -100,7 +100,10 @@ struct Host {
 
     func reconnect() async throws { try await ip("-n", network, "link", "set", "eth0", "up") }
 
-    func end() async {
+    /// A task of its own can still wait when the test's task is cancelled.
+    func end() async { await Task { await remove() }.value }
+
+    private func remove() async {
         // One that takes part in what its domain decides does so for good, and what a login has begun goes on, too.
         if FileManager.default.fileExists(atPath: mesh.state + "/kept/mesh/hosts")
             || FileManager.default.fileExists(atPath: Login.home(on: self))

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Hosts of tests", .timeLimit(.minutes(15)))
+@Suite("Hosts of tests", .scheduled(.medium))
 struct HostTests {
     private func shell(_ script: String, on host: Host) async throws -> Outcome {
         try await host.start(["sh", "-c", script], as: "sh").outcome()

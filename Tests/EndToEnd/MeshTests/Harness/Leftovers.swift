@@ -15,7 +15,7 @@ struct Leftovers {
 
     /// Waits a while for everything to be gone; records an issue for what isn't, and ends it.
     func check() async {
-        let deadline = ContinuousClock.now + .seconds(10)
+        let deadline = ContinuousClock.now + patience
         var found = all()
         while !found.isEmpty, ContinuousClock.now < deadline {
             try? await Task.sleep(for: .milliseconds(20))
@@ -23,6 +23,11 @@ struct Leftovers {
         }
         guard !found.isEmpty else { return }
         Issue.record("left over of \(mesh.folder):\n\(found.joined(separator: "\n"))")
+        mesh.keepLogs()
+        killProcesses()
+    }
+
+    func killProcesses() {
         for process in processes() { kill(process.pid, SIGKILL) }
     }
 
@@ -67,18 +72,8 @@ struct Leftovers {
         guard !networks.isEmpty else { return [] }
         return Leftovers.processIDs().compactMap { pid in
             let network = Link.target(of: "/proc/\(pid)/ns/net")
-            guard let network, networks.contains(network), !isAnothers(pid) else { return nil }
+            guard let network, networks.contains(network) else { return nil }
             return "\(network) by process \(pid)"
-        }
-    }
-
-    /// The kernel gives the number of a namespace that is gone to the next one, which may be another test's.
-    private func isAnothers(_ pid: pid_t) -> Bool {
-        let words = ProcessFile.read("/proc/\(pid)/cmdline").split(separator: "\0")
-        let variables = ProcessFile.read("/proc/\(pid)/environ").split(separator: "\0")
-        return (words + variables).contains { word in
-            guard let place = word.range(of: Mesh.folderPrefix) else { return false }
-            return !word[place.lowerBound...].hasPrefix(mesh.folder)
         }
     }
 
@@ -90,7 +85,7 @@ struct Leftovers {
 
 extension String {
     /// `contains` by bytes. Every process is searched after every test, for which Foundation takes many times as long.
-    fileprivate func holds(_ part: String) -> Bool {
+    func holds(_ part: String) -> Bool {
         Data(utf8).range(of: Data(part.utf8)) != nil
     }
 }

@@ -9,13 +9,17 @@ import Testing
 final class Mesh: Sendable {
     /// Short, since it begins the paths of sockets.
     let folder: String
+    /// Its host's name, for the logs.
+    let name: String
+    let turn: Turn? = Turn.current
     let person: Person
     let datapath: Datapath
     /// Processes that may have to be ended.
     private let children = Mutex<[ChildProcess]>([])
     private let numbers = Atomic<Int>(0)
-    /// Network namespaces that were seen; none may outlive the mesh.
-    private let networks = Mutex<Set<String>>([])
+    /// Network namespaces that were seen; no process in them may outlive the mesh. Each is held open, since the kernel would
+    /// give its number to another test's.
+    private let networks = Mutex<[String: FileHandle]>([:])
 
     var bin: String { folder + "/bin" }
     var runtime: String { folder + "/run" }
@@ -27,30 +31,24 @@ final class Mesh: Sendable {
     /// nothing of it is left.
     static func with(_ setting: Setting, _ body: (Mesh) async throws -> Void) async throws {
         let person = try await setting.orSkip()
-        await Slots.shared.enter()
-        do {
-            let mesh = try Mesh(person: person, datapath: setting.datapath)
-            do {
-                try await body(mesh)
-            } catch {
-                mesh.tell()
-                await mesh.close()
-                throw error
-            }
+        let turn = try await Turn.take(hosts: 1)
+        let mesh = try Mesh(person: person, datapath: setting.datapath)
+        try await turn.run {
+            try await body(mesh)
+        } finally: {
             await mesh.close()
-        } catch {
-            await Slots.shared.leave()
-            throw error
         }
-        await Slots.shared.leave()
     }
 
+    /// The meshes of all tests that haven't been closed yet.
+    static let living = Mutex<[Mesh]>([])
     static let folderPrefix = "/tmp/mt."
 
-    init(person: Person, datapath: Datapath) throws {
+    init(name: String = "host", person: Person, datapath: Datapath) throws {
         var template = Array((Mesh.folderPrefix + "XXXXXX").utf8CString)
         guard let made = mkdtemp(&template) else { throw HarnessError("mkdtemp: errno \(errno)") }
         folder = String(cString: made)
+        self.name = name
         self.person = person
         self.datapath = datapath
         // Others may pass through, since a workload's server may become somebody else.
@@ -66,6 +64,7 @@ final class Mesh: Sendable {
             try? FileManager.default.removeItem(atPath: folder)
             throw error
         }
+        Mesh.living.withLock { $0.append(self) }
     }
 
     /// What its processes find in their environment: nothing of the tester's own.
@@ -176,19 +175,29 @@ final class Mesh: Sendable {
         return ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"]
     }
 
-    func note(network: String) { _ = networks.withLock { $0.insert(network) } }
+    func noteNetwork(of process: Int) {
+        guard let handle = FileHandle(forReadingAtPath: "/proc/\(process)/ns/net"),
+            let network = Link.target(of: "/proc/self/fd/\(handle.fileDescriptor)")
+        else { return }
+        networks.withLock { $0[network] = handle }
+    }
 
     // MARK: The end
 
     /// Ends everything that was started, and checks that nothing is left of it.
     func close() async {
-        for child in children.withLock({ $0 }) { await end(child) }
-        _ = try? await host("mesh", "node", "stop")
-        await leftovers.check()
+        // A task of its own can still wait when the test's task is cancelled.
+        await Task {
+            for child in children.withLock({ $0 }) { await end(child) }
+            _ = try? await host("mesh", "node", "stop")
+            await leftovers.check()
+        }.value
+        networks.withLock { $0 = [:] }
+        Mesh.living.withLock { $0.removeAll { $0 === self } }
         try? FileManager.default.removeItem(atPath: folder)
     }
 
-    var leftovers: Leftovers { Leftovers(of: self, networks: networks.withLock { $0 }) }
+    var leftovers: Leftovers { Leftovers(of: self, networks: networks.withLock { Set($0.keys) }) }
 
     private func end(_ child: ChildProcess) async {
         for signal in [SIGTERM, SIGKILL] where child.ended == nil {
@@ -200,28 +209,6 @@ final class Mesh: Sendable {
                 try? await Task.sleep(for: .milliseconds(5))
             }
         }
-    }
-
-    /// What its programs and sidecars said, for a test that fails.
-    func tell() {
-        var text = "---- what \(folder) was told\n"
-        let logs = (try? FileManager.default.contentsOfDirectory(atPath: folder + "/log")) ?? []
-        for name in logs.sorted() {
-            let content = (try? String(contentsOfFile: "\(folder)/log/\(name)", encoding: .utf8)) ?? ""
-            if !content.isEmpty { text += "-- \(name)\n\(content.suffix(1500))\n" }
-        }
-        for instance in instanceFolders {
-            for name in ["sidecar.log", "stack.log"] {
-                let content = (try? String(contentsOfFile: "\(instance)/\(name)", encoding: .utf8)) ?? ""
-                if !content.isEmpty { text += "-- \(instance)/\(name)\n\(content.suffix(1500))\n" }
-            }
-        }
-        let kept = FileManager.default.enumerator(atPath: state + "/kept")?.compactMap { $0 as? String } ?? []
-        for name in ["runner.log"] + kept.filter({ $0.hasSuffix("/output") }).map({ "kept/" + $0 }) {
-            let content = (try? String(contentsOfFile: "\(state)/\(name)", encoding: .utf8)) ?? ""
-            if !content.isEmpty { text += "-- \(name)\n\(content.suffix(1500))\n" }
-        }
-        FileHandle.standardError.write(Data(text.utf8))
     }
 
     /// Of all that run.

@@ -87,11 +87,7 @@ struct Running: Sendable {
             let status = try await status()
             return status["ready"].isTrue && status["workload_pid"].number != nil
         }
-        if let workload = try await status()["workload_pid"].number,
-            let network = Link.target(of: "/proc/\(workload)/ns/net")
-        {
-            mesh.note(network: network)
-        }
+        if let workload = try await status()["workload_pid"].number { mesh.noteNetwork(of: workload) }
     }
 
     /// Waits until the program listens on a TCP port, as its own network's tables show.

@@ -2,6 +2,7 @@
 
 import Foundation
 import Glibc
+import Synchronization
 import Testing
 
 enum Datapath: String, Sendable, CaseIterable {
@@ -50,14 +51,21 @@ struct Person: Sendable {
     let gid: gid_t
     let home: String
 
+    /// getpwnam(3) and getpwuid(3) answer all threads in the same buffers.
+    private static let lookup = Mutex(())
+
     init?(named name: String) {
-        guard let entry = getpwnam(name) else { return nil }
-        self.init(entry.pointee)
+        guard let person = Person.lookup.withLock({ _ in getpwnam(name).map { Person($0.pointee) } }) else {
+            return nil
+        }
+        self = person
     }
 
     init?(uid: uid_t) {
-        guard let entry = getpwuid(uid) else { return nil }
-        self.init(entry.pointee)
+        guard let person = Person.lookup.withLock({ _ in getpwuid(uid).map { Person($0.pointee) } }) else {
+            return nil
+        }
+        self = person
     }
 
     private init(_ entry: passwd) {
@@ -130,7 +138,7 @@ actor SlirpProbe {
     private static func ask(_ person: Person) async -> String? {
         do {
             let mesh = try Mesh(person: person, datapath: .slirp)
-            let query = ["dig", "+time=2", "+tries=1", "nobody.mesh"]
+            let query = ["dig", "+time=5", "+tries=6", "nobody.mesh"]
             let probe = try await mesh.run("probe", command: query)
             await mesh.close()
             return probe.output.contains("NXDOMAIN")

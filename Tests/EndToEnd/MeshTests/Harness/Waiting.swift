@@ -4,7 +4,8 @@ import Foundation
 import Testing
 
 /// How long anything may take on a slow, loaded machine. Never a measurement.
-let patience = Duration.seconds(20)
+/// Short tests stay below a permit's lease, so that its end can't pass for a cut.
+var patience: Duration { Turn.current?.schedule.demand == .short ? .seconds(25) : .seconds(45) }
 
 /// Asks until the answer isn't nil.
 func awaited<Value>(
@@ -16,7 +17,8 @@ func awaited<Value>(
     while true {
         let start = ContinuousClock.now
         if let value = try await question() { return value }
-        if ContinuousClock.now > deadline {
+        // A slow question tells how things were when it began.
+        if start > deadline {
             let failure = "\(what()) did not come about within \(limit)"
             Issue.record(Comment(rawValue: failure), sourceLocation: sourceLocation)
             throw HarnessError(failure)
@@ -35,32 +37,5 @@ func eventually(
 ) async throws {
     _ = try await awaited(what(), within: limit, sourceLocation: sourceLocation) {
         try await condition() ? true : nil
-    }
-}
-
-/// Lets so many meshes live at once: each is several processes, and the machine may have two cores.
-/// A suite's time limit holds the wait for a slot too, so that it is far above what any test takes.
-actor Slots {
-    static let shared = Slots(max(2, min(6, ProcessInfo.processInfo.activeProcessorCount + 1)))
-
-    private var free: Int
-    private var waiting: [CheckedContinuation<Void, Never>] = []
-
-    init(_ count: Int) { free = count }
-
-    func enter() async {
-        if free > 0 {
-            free -= 1
-        } else {
-            await withCheckedContinuation { waiting.append($0) }
-        }
-    }
-
-    func leave() {
-        if waiting.isEmpty {
-            free += 1
-        } else {
-            waiting.removeFirst().resume()
-        }
     }
 }

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct AddressTests {
     private func launch(_ host: Host, _ name: String, _ options: [String], _ command: String...) throws
         -> Running

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Work of the last release", .timeLimit(.minutes(15)))
+@Suite("Work of the last release", .scheduled(.long))
 struct AdoptionTests {
     private static let archive = ReleasedTests.release + "/../d400dae/bin.tar.xz"
 

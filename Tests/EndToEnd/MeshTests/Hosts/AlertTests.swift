@@ -48,7 +48,7 @@ private struct Inbox {
     }
 }
 
-@Suite("History and alerts", .timeLimit(.minutes(15)))
+@Suite("History and alerts", .scheduled(.long))
 struct AlertTests {
     private static let slow = Duration.seconds(90)
 

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Data that stays with its service", .timeLimit(.minutes(15)))
+@Suite("Data that stays with its service", .scheduled(.long))
 struct DataTests {
     static let slow = Duration.seconds(90)
 

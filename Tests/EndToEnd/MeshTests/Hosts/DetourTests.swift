@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Hosts that don't reach each other", .timeLimit(.minutes(15)))
+@Suite("Hosts that don't reach each other", .scheduled(.medium))
 struct DetourTests {
     /// Nothing comes from these addresses any more, not even a word of an end.
     private func part(_ host: Host, from addresses: [String]) async throws {

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Data that can't follow its service", .timeLimit(.minutes(15)))
+@Suite("Data that can't follow its service", .scheduled(.long))
 struct DrainTests {
     private static let slow = Duration.seconds(120)
 

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Backup of a host", .timeLimit(.minutes(15)))
+@Suite("Backup of a host", .scheduled(.long))
 struct HostBackupTests {
     @Test(
         "the only manager is restored at another address, with its work and its data, and not beside the original"

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Faults between hosts", .timeLimit(.minutes(15)))
+@Suite("Faults between hosts", .scheduled(.medium))
 struct HostFaultTests {
     private func web(_ host: Host) async throws {
         try host.mesh.write("from \(host.name)\n", to: "www/index.html")

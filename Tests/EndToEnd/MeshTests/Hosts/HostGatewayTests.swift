@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct HostGatewayTests {
     private static let archive = ReleasedTests.release + "/../d400dae/bin.tar.xz"
 

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Hosts of one domain", .timeLimit(.minutes(15)))
+@Suite("Hosts of one domain", .scheduled(.medium))
 struct HostsListTests {
     private func join(_ hosts: [Host], environment: [String: String] = [:]) async throws {
         for host in hosts.dropFirst() {

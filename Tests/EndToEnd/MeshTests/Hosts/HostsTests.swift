@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Several hosts", .timeLimit(.minutes(15)))
+@Suite("Several hosts", .scheduled(.medium))
 struct HostsTests {
     private func web(_ host: Host, _ options: [String] = []) async throws -> Running {
         try host.mesh.write("from the other host\n", to: "www/index.html")

@@ -32,23 +32,14 @@ struct Internet {
             try Skip.now("network namespaces that a bridge joins need root")
         }
         try Skip.unlessInstalled("ip", "nft", "curl", "python3", "sysctl")
-        await Slots.shared.enter()
-        do {
-            var internet = Internet(bridge: try await Host("bridge", root))
-            do {
-                try await internet.build(names, root)
-                try await body(&internet)
-            } catch {
-                for host in internet.hosts { host.tell() }
-                await internet.end()
-                throw error
-            }
+        let turn = try await Turn.take(hosts: names.count + 1)
+        var internet = Internet(bridge: try await Host("bridge", root))
+        try await turn.run {
+            try await internet.build(names, root)
+            try await body(&internet)
+        } finally: {
             await internet.end()
-        } catch {
-            await Slots.shared.leave()
-            throw error
         }
-        await Slots.shared.leave()
     }
 
     private init(bridge: Host) { self.bridge = bridge }

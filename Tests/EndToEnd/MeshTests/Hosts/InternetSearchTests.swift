@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Hosts that look for each other on the internet", .timeLimit(.minutes(15)))
+@Suite("Hosts that look for each other on the internet", .scheduled(.medium))
 struct InternetSearchTests {
     private static let hasLibtorrent: Bool = {
         let process = Process()

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Joining by a code", .timeLimit(.minutes(15)))
+@Suite("Joining by a code", .scheduled(.medium))
 struct JoinTests {
     private func web(_ host: Host, _ name: String = "web") async throws {
         try host.mesh.write("from \(host.name)\n", to: "www/index.html")

@@ -5,7 +5,7 @@ import Glibc
 import Testing
 
 @Suite(
-    "From 0.1.0", .timeLimit(.minutes(15)),
+    "From 0.1.0", .scheduled(.busy),
     .enabled(if: access(ReleasedTests.release + "/../d400dae", F_OK) == 0, "no release is there"))
 struct LastReleaseTests {
     private static let release = ReleasedTests.release + "/../d400dae"

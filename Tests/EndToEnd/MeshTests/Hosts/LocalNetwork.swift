@@ -26,26 +26,16 @@ struct LocalNetwork {
         }
         try Skip.unlessInstalled("ip", "curl", "python3")
         let person = try await Setting(.veth, starter).orSkip()
-        await Slots.shared.enter()
-        do {
-            var network = LocalNetwork(bridge: try await Host("bridge", root))
-            do {
-                try await network.bridge.ip(
-                    "-n", network.bridge.network, "link", "add", "br0", "type", "bridge")
-                try await network.bridge.ip("-n", network.bridge.network, "link", "set", "br0", "up")
-                for name in names { try await network.add(name, root, for: person) }
-                try await body(network.hosts)
-            } catch {
-                for host in network.hosts { host.tell() }
-                await network.end()
-                throw error
-            }
+        let turn = try await Turn.take(hosts: names.count)
+        var network = LocalNetwork(bridge: try await Host("bridge", root))
+        try await turn.run {
+            try await network.bridge.ip("-n", network.bridge.network, "link", "add", "br0", "type", "bridge")
+            try await network.bridge.ip("-n", network.bridge.network, "link", "set", "br0", "up")
+            for name in names { try await network.add(name, root, for: person) }
+            try await body(network.hosts)
+        } finally: {
             await network.end()
-        } catch {
-            await Slots.shared.leave()
-            throw error
         }
-        await Slots.shared.leave()
     }
 
     private init(bridge: Host) { self.bridge = bridge }
@@ -91,9 +81,4 @@ extension Host {
     }
 
     var nodeLog: String { (try? String(contentsOfFile: mesh.state + "/node.log", encoding: .utf8)) ?? "" }
-
-    func tell() {
-        mesh.tell()
-        FileHandle.standardError.write(Data("-- node.log of \(name)\n\(nodeLog.suffix(3000))\n".utf8))
-    }
 }

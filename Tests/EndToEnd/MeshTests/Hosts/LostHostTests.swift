@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("What must never run twice", .timeLimit(.minutes(15)))
+@Suite("What must never run twice", .scheduled(.long))
 struct LostHostTests {
     private func succeed(_ host: Host, _ words: String...) async throws -> String {
         let outcome = try await host.start(["mesh"] + words, as: words[0]).outcome()

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Managers", .timeLimit(.minutes(15)))
+@Suite("Managers", .scheduled(.long))
 struct ManagerTests {
     /// By `mesh apply --invite`, with a program on each host.
     private func found(_ hosts: [Host], environment: [String: String] = [:]) async throws {

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("A domain of many hosts", .timeLimit(.minutes(15)))
+@Suite("A domain of many hosts", .scheduled(.medium))
 struct ManyHostsTests {
     @Test("each has a few neighbours, and hears through them of all hosts and of what it calls")
     func news() async throws {

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Hosts that move", .timeLimit(.minutes(15)))
+@Suite("Hosts that move", .scheduled(.medium))
 struct MovingTests {
     private func isSomethingHeard(_ host: Host) async throws -> Bool {
         let sockets = try await host.mesh.start(

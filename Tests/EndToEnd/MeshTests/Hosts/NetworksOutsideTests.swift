@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Networks outside", .timeLimit(.minutes(15)))
+@Suite("Networks outside", .scheduled(.medium))
 struct NetworksOutsideTests {
     /// Greets by TCP and UDP, on port 7000 of each address.
     private static let greets = """

@@ -40,7 +40,7 @@ struct Login {
     }
 }
 
-@Suite("A new user's first commands", .timeLimit(.minutes(15)))
+@Suite("A new user's first commands", .scheduled(.medium))
 struct NewUserTests {
     private func answers(_ host: Host, at number: Int) async throws -> Bool {
         try await host.start(

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("One controller", .timeLimit(.minutes(15)))
+@Suite("One controller", .scheduled(.long))
 struct OneControllerTests {
     private static let sleeps = "command: [sleep, infinity]"
     private static let serves = "command: [python3, -m, http.server, \"8080\", -d, /]"

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Operating a domain from several hosts", .timeLimit(.minutes(15)))
+@Suite("Operating a domain from several hosts", .scheduled(.long))
 struct OperatingTests {
     private func join(_ hosts: [Host], environment: [String: String] = [:]) async throws {
         let code = try await hosts[0].invite("--may-run", "*/*", "--hosts", "\(hosts.count - 1)")

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Placement", .timeLimit(.minutes(15)))
+@Suite("Placement", .scheduled(.medium))
 struct PlacementTests {
     private func join(_ hosts: [Host]) async throws {
         for host in hosts.dropFirst() {

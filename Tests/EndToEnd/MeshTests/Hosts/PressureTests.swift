@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Hosts under pressure", .timeLimit(.minutes(15)))
+@Suite("Hosts under pressure", .scheduled(.medium))
 struct PressureTests {
     /// Joins with its state on a small disk that only this host sees, and fills that once a file is there.
     private static let script = """

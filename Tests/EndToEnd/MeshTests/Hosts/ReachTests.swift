@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Hosts behind routers and firewalls", .timeLimit(.minutes(15)))
+@Suite("Hosts behind routers and firewalls", .scheduled(.medium))
 struct ReachTests {
     private func web(_ host: Host, _ name: String = "web") async throws {
         try host.mesh.write("from \(host.name)\n", to: "www/index.html")

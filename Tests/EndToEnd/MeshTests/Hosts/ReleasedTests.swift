@@ -7,7 +7,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct ReleasedTests {
     /// `MESH_RELEASED`, or `shared/released/0e2c0e2` beside the checkout.
     static let release: String = {

@@ -17,18 +17,15 @@ struct Row {
             try Skip.now("network namespaces that a veth joins need root")
         }
         try Skip.unlessInstalled("ip", "curl", "python3", "sysctl")
-        await Slots.shared.enter()
+        let turn = try await Turn.take(hosts: names.count)
         var row = Row()
-        do {
+        try await turn.run {
             for name in names { try await row.add(name, root) }
             try await row.join(strangers)
             try await body(row.hosts)
-        } catch {
-            for host in row.hosts { host.mesh.tell() }
+        } finally: {
             await row.end()
-            throw error
         }
-        await row.end()
     }
 
     private mutating func add(_ name: String, _ root: Person) async throws {
@@ -77,6 +74,5 @@ struct Row {
 
     private func end() async {
         for host in hosts.reversed() { await host.end() }
-        await Slots.shared.leave()
     }
 }

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Safeguards", .timeLimit(.minutes(15)))
+@Suite("Safeguards", .scheduled(.long))
 struct SafeguardTests {
     private static let idle = "image: box, command: [busybox, sleep, infinity], stop_signal: SIGKILL"
 

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Sealed orders", .timeLimit(.minutes(15)))
+@Suite("Sealed orders", .scheduled(.busy))
 struct SealedOrderTests {
     private static let archive = ReleasedTests.release + "/../d400dae/bin.tar.xz"
 

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("A shop loses no write", .timeLimit(.minutes(20)))
+@Suite("A shop loses no write", .scheduled(.long, minutes: 20))
 struct ShopTests {
     @Test(
         "through apply, invite, apply again, restarts, a drain and a reboot of all, and restic reads both backups",

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Takeovers, and moves that break off", .timeLimit(.minutes(15)))
+@Suite("Takeovers, and moves that break off", .scheduled(.long))
 struct TakeoverTests {
     private static let slow = LedgerHosts.slow
 

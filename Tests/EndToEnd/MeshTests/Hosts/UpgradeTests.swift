@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.busy))
 struct UpgradeTests {
     /// Ten upgrades under the full load, in place of one under a light one.
     private static let isLong = ProcessInfo.processInfo.environment["MESH_TEST_LONG"] != nil

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct ViewTests {
     /// `web` serves on b and counts, `client` calls it from c, and a has neither.
     private func shop(_ hosts: [Host]) async throws {

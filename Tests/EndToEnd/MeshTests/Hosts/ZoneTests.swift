@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Zones", .timeLimit(.minutes(15)))
+@Suite("Zones", .scheduled(.medium))
 struct ZoneTests {
     private func serve(_ host: Host, port: Int = 7000) async throws -> Running {
         let web = try host.launch(

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Images that a compose file builds", .timeLimit(.minutes(15)))
+@Suite("Images that a compose file builds", .scheduled(.medium))
 struct BuildTests {
     @Test(
         "a service runs what was built, and a change that is built anew", arguments: [Setting(.veth, .root)])

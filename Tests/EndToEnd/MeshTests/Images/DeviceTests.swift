@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Devices", .timeLimit(.minutes(15)))
+@Suite("Devices", .scheduled(.medium))
 struct DeviceTests {
     /// As NVIDIA's toolkit writes one, with /dev/zero as the GPU.
     static func describe(in mesh: Mesh) throws {

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("The way out", .timeLimit(.minutes(15)))
+@Suite("The way out", .scheduled(.busy))
 struct EjectTests {
     private static let bin = DataTests.postgres + "/bin"
 

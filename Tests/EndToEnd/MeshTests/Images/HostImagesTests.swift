@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Images of other hosts", .timeLimit(.minutes(15)))
+@Suite("Images of other hosts", .scheduled(.medium))
 struct HostImagesTests {
     /// The digest by which a host has it.
     private func digest(_ host: Host) async throws -> String? {

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct ImageKeepingTests {
     private func write(_ mesh: Mesh, _ lines: String...) throws -> String {
         let program = "echo x >>/runs; echo y >>/own/runs; echo up; exec sleep 1000"

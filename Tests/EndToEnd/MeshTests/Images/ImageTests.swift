@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct ImageTests {
     /// What a workload changes goes with it.
     private func checkChangesAreGone(_ mesh: Mesh) throws {

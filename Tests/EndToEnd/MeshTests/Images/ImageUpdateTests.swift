@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Images that update themselves", .timeLimit(.minutes(15)))
+@Suite("Images that update themselves", .scheduled(.medium))
 struct ImageUpdateTests {
     private static let slow = Duration.seconds(120)
 

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Layers of images", .timeLimit(.minutes(15)))
+@Suite("Layers of images", .scheduled(.medium))
 struct LayerTests {
     @Test(
         "tags share a layer's files in any compression, and prune keeps two versions", arguments: Setting.one)

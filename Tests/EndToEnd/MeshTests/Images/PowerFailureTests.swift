@@ -4,7 +4,7 @@ import Foundation
 import Testing
 
 @Suite(
-    .timeLimit(.minutes(15)),
+    .scheduled(.medium),
     .enabled(if: access("/dev/loop-control", W_OK) == 0, "needs loop devices"))
 struct PowerFailureTests {
     /// `survives NAME PATH…` prints the name if these files of the state directory are the same after a power failure.

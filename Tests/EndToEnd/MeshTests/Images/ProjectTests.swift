@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Services that share networks, and their instances", .timeLimit(.minutes(15)))
+@Suite("Services that share networks, and their instances", .scheduled(.medium))
 struct ProjectTests {
     /// `say WORD [PORT]` answers each connection with the word, and `ask HOST [PORT]` prints the answer.
     private func addImage(_ mesh: Mesh) async throws {

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct RegistryTests {
     @Test("a launch pulls what isn't there; two at once don't disturb each other", arguments: Setting.pairs)
     func pulls(_ setting: Setting) async throws {

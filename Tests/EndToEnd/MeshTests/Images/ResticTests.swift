@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Backups by restic", .timeLimit(.minutes(15)))
+@Suite("Backups by restic", .scheduled(.long))
 struct ResticTests {
     private static let slow = Duration.seconds(180)
 

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Places of backups", .timeLimit(.minutes(15)))
+@Suite("Places of backups", .scheduled(.long))
 struct SharedPlaceTests {
     private static let slow = Duration.seconds(180)
 

@@ -2,7 +2,7 @@
 
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct VolumeFillingTests {
     private static let script = #"""
         volumes=$1/volumes/default image=$2; cd "$3"

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled(.medium))
 struct VolumeTests {
     private static let listing =
         "find . -type d -printf '%P|%m|%U:%G\\n' -o -printf '%P|%y|%m|%U:%G|%l|%s|%n\\n' | sort"

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct WayOutTests {
     /// Tries to connect to each `address port`, and says what came of it.
     static let tries = """

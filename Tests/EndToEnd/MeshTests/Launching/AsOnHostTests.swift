@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("As on the host", .timeLimit(.minutes(15)))
+@Suite("As on the host", .scheduled)
 struct AsOnHostTests {
     @Test(
         "a signal to all launchers, by their name or their options, reaches the program once",

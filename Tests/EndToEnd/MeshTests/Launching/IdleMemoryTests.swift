@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct IdleMemoryTests {
     @Test(
         "launcher and init unmap their code while they wait, and again after later work",

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("The node is always somebody's business", .timeLimit(.minutes(15)))
+@Suite("The node is always somebody's business", .scheduled)
 struct NodeEndTests {
     @Test("a launch works at whichever of its moments the node is killed", arguments: Setting.one)
     func duringLaunches(_ setting: Setting) async throws {

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.serialized, .timeLimit(.minutes(15)))
+@Suite(.serialized, .scheduled)
 struct UserTests {
     @Test("root is root inside, over the whole range of ids", arguments: Datapath.allCases)
     func root(_ datapath: Datapath) async throws {

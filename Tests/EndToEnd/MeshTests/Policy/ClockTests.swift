@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("A clock that is set back", .timeLimit(.minutes(15)))
+@Suite("A clock that is set back", .scheduled)
 struct ClockTests {
     @Test(
         "a day back, nothing that was decided changes, what is new is refused with its reason, and a policy cuts",

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Published ports under a policy", .timeLimit(.minutes(15)))
+@Suite("Published ports under a policy", .scheduled)
 struct PublishedPolicyTests {
     /// Of every namespace.
     private func records(of mesh: Mesh) -> [JSON] {

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct ExecTests {
     @Test(
         "a program by order is where the workload is, has what it has, and gets no further",

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct ProgramsTests {
     private func config(_ mesh: Mesh, _ lines: String...) throws -> String {
         try mesh.write(

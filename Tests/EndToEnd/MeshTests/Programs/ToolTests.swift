@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct ToolTests {
     @Test("mosquitto hands a message from publisher to subscriber", arguments: Setting.otherPairs)
     func mosquitto(_ setting: Setting) async throws {

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct WebTests {
     @Test("wget downloads a file from nginx, byte for byte", arguments: Setting.pairs)
     func wget(_ setting: Setting) async throws {

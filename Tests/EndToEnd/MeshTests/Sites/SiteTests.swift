@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite(.timeLimit(.minutes(20)))
+@Suite(.scheduled(.long, minutes: 20))
 struct SiteTests {
     /// Answers with its version, the path, the client, the person and the size of the body. It also plays two other parts: an
     /// oauth2-proxy that knows one cookie, and a DNS provider that passes records on to pebble's name server.

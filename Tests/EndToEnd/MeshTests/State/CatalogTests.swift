@@ -2,7 +2,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Users and functions, at real replicas", .timeLimit(.minutes(15)))
+@Suite("Users and functions, at real replicas", .scheduled(.busy))
 struct CatalogTests {
     private static let library = """
         function load "$(printf '%s\\n' '#!lua name=counting' \

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct ChannelTests {
     @Test(
         "what one workload publishes another hears, as far as both name the channel, and until one doesn't",

@@ -4,7 +4,7 @@ import Simulator
 import Testing
 
 /// Clients at every replica write down what they see while something breaks, and all of it together has to be linearizable.
-@Suite("Recorded histories of a strong state", .timeLimit(.minutes(15)))
+@Suite("Recorded histories of a strong state", .scheduled(.medium))
 struct HistoryTests {
     /// Waits until each of these clients has had so many more answers.
     private func goOn(_ clients: [RegisterClient], by count: Int = 20) async throws {

@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("The list-append workload", .timeLimit(.minutes(60)))
+@Suite("The list-append workload", .scheduled(.busy, minutes: 60))
 struct ListAppendTests {
     private static let tools = URL(filePath: #filePath).deletingLastPathComponent()
         .appending(path: "../../../Conformance/ListAppend").standardized.path(percentEncoded: false)

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Replicas whose clocks differ", .timeLimit(.minutes(15)))
+@Suite("Replicas whose clocks differ", .scheduled)
 struct ReplicaClockTests {
     private func with(
         _ setting: Setting, _ body: (Mesh) async throws -> Void

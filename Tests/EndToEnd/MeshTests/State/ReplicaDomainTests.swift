@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite("Replicas of several trust domains", .timeLimit(.minutes(15)))
+@Suite("Replicas of several trust domains", .scheduled)
 struct ReplicaDomainTests {
     private func nodeLog(_ host: Host) -> String {
         (try? String(contentsOfFile: host.mesh.state + "/node.log", encoding: .utf8)) ?? ""

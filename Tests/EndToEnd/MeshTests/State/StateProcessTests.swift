@@ -4,7 +4,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("The state's process", .timeLimit(.minutes(15)))
+@Suite("The state's process", .scheduled(.busy))
 struct StateProcessTests {
     private func process(_ name: String, of running: Running) async throws -> Int {
         try await awaited("\(name) of \(running.name)") { try await running.status()[name].number }

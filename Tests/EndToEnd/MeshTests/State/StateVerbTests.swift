@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct StateVerbTests {
     private func run(_ mesh: Mesh, _ name: String, _ commands: String) async throws -> Outcome {
         let file = try mesh.write(commands, to: "commands")

@@ -2,7 +2,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("Consumer groups, by real workers", .timeLimit(.minutes(15)))
+@Suite("Consumer groups, by real workers", .scheduled(.busy))
 struct StreamWorkerTests {
     /// A worker as redis-py's users write one. `dies` and `hangs` take entries, and never acknowledge them.
     private static let worker = """

@@ -2,7 +2,7 @@ import Foundation
 import Glibc
 import Testing
 
-@Suite("A strong state, by real replicas", .timeLimit(.minutes(15)))
+@Suite("A strong state, by real replicas", .scheduled(.medium))
 struct StrongStateTests {
     /// Three replicas that all vote.
     private func three(in mesh: Mesh) async throws -> [ReplicaShell] {

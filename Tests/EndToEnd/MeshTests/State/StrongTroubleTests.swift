@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-@Suite("What a strong state bears, and what is said where it can't answer", .timeLimit(.minutes(15)))
+@Suite("What a strong state bears, and what is said where it can't answer", .scheduled)
 struct StrongTroubleTests {
     @Test(
         "large values are answered at each replica, and so is what stands behind them",

@@ -3,7 +3,7 @@
 import Foundation
 import Testing
 
-@Suite(.timeLimit(.minutes(15)))
+@Suite(.scheduled)
 struct WireClientTests {
     private static let client = URL(filePath: #filePath).deletingLastPathComponent()
         .appending(path: "../../../Conformance/WireClient/client.py").standardized.path(percentEncoded: false)
