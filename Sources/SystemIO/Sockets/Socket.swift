@@ -7,6 +7,7 @@
 
 import CLinuxShims
 import Glibc
+import Identity
 import SidecarProtocol
 
 package enum Socket {

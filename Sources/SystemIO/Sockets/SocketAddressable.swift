@@ -1,6 +1,7 @@
 // Paths and endpoints as the kernel spells them.
 
 import Glibc
+import Identity
 import SidecarProtocol
 
 package protocol SocketAddressable {
