@@ -13,6 +13,7 @@ import HostSupport
 import Placement
 import Primitives
 import Sites
+import SystemIO
 import Volumes
 import Workloads
 
@@ -92,15 +93,14 @@ final class HostAgent {
     }
 
     private func fork(_ subject: String, _ body: () throws -> Void) -> pid_t? {
-        let child = mesh_fork()
-        guard child == 0 else { return child > 0 ? child : nil }
-        mesh_set_parent_death_signal(SIGKILL)
-        for descriptor in descriptors { close(descriptor) }
-        do { try body() } catch {
-            HostAgent.log(subject, error)
-            _exit(1)
+        ChildProcess.fork(parentDeathSignal: SIGKILL) {
+            for descriptor in descriptors { close(descriptor) }
+            do { try body() } catch {
+                HostAgent.log(subject, error)
+                return 1
+            }
+            return 0
         }
-        _exit(0)
     }
 
     /// Runs a job unless it runs, or has run within the last minute.
@@ -199,7 +199,7 @@ final class HostAgent {
             $0.hasPrefix("own-") && !$0.hasSuffix(".lock")
         }
         .map { "\(paths.snapshotsFolder)/\($0)" }.filter { !used.contains($0) }
-        if !unused.isEmpty { start("old snapshots") { _ = try ToolRun.run(["rm", "-rf", "--"] + unused) } }
+        if !unused.isEmpty { start("old snapshots") { for path in unused { _ = try? removeTree(path) } } }
     }
 
     /// For a service whose home this host is.

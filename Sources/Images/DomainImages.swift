@@ -87,11 +87,9 @@ package struct DomainImages {
             ("index.json", .object(["schemaVersion": .number(2), "manifests": .list([entry])])),
         ]
         for (name, content) in files {
-            let file = open("\(layout)/\(name)", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-            defer { if file >= 0 { close(file) } }
-            guard file >= 0, writeAll(file, Array("\(content)".utf8)) else {
+            do { try FileBytes.overwrite("\(layout)/\(name)", with: Array("\(content)".utf8)) } catch {
                 throw Complaint(
-                    "\(layout) can't be written: \(errorText(errno))", fix: "make room on the disk")
+                    "\(layout) can't be written: \(errorText(error.code))", fix: "make room on the disk")
             }
         }
     }

@@ -72,8 +72,8 @@ package struct ImageStore {
         let layout = "\(paths.comingImagesFolder)/\(getpid())-\(monotonicMilliseconds())"
         let (tree, loginFile) = (layout + ".tree", layout + ".login")
         defer {
-            _ = try? InsideRun.run([
-                "rm", "-rf", "--", layout, tree, loginFile, layout + ".gzip", tree + ".link",
+            _ = try? InsideRun.removeTrees([
+                layout, tree, loginFile, layout + ".gzip", tree + ".link",
             ])
         }
         try PrivateFolder.make(layout, in: paths)
@@ -170,7 +170,7 @@ package struct ImageStore {
             throw Complaint(
                 "images need umoci, which isn't installed", fix: "as root: apt install skopeo umoci")
         }
-        _ = try? InsideRun.run(["rm", "-rf", "--", draft])
+        _ = try? InsideRun.removeTrees([draft])
         let blobs = ImageDocument.blobs(in: layout).map { ImageDocument.blob($0, in: layout) }
         if InsideRun.lacksRoom(for: blobs, at: paths.imagesFolder) { throw WriteFailure.full(image.title) }
         throw Complaint(
@@ -207,13 +207,8 @@ package struct ImageStore {
 
     private func write(_ image: StoredImage, to path: String) throws(Complaint) {
         let draft = "\(path).\(getpid())"
-        let file = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
-        defer { if file >= 0 { close(file) } }
-        guard file >= 0, writeAll(file, image.encoded()), fsync(file) == 0, Durable.rename(draft, to: path)
-        else {
-            let complaint = WriteFailure.unwritable(path)
-            unlink(draft)
-            throw complaint
+        do { try FileBytes.replace(path, with: image.encoded(), draft: draft) } catch {
+            throw WriteFailure.unwritable(path, code: error.code)
         }
     }
 
@@ -269,7 +264,7 @@ package struct ImageStore {
         let blobs = paths.imageBlobsFolder + "/sha256"
         for blob in entries(of: blobs) where !needed.contains(blob) { unlink("\(blobs)/\(blob)") }
         guard !over.isEmpty else { return }
-        _ = try InsideRun.run(["rm", "-rf", "--"] + over)
+        _ = try InsideRun.removeTrees(over)
     }
 
     /// A removal may be interrupted, and the next pull would take the rest for the whole. The parent stays the same, since moving a

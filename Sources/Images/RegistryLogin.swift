@@ -2,6 +2,7 @@
 
 import Glibc
 import HostSupport
+import SystemIO
 
 package struct RegistryLogin {
     let user: String
@@ -40,14 +41,13 @@ package struct RegistryLogin {
 
     /// In the form of docker's own file.
     func write(for registry: String, to path: String) throws(Complaint) {
-        let file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-        defer { if file >= 0 { close(file) } }
         let entry = JSON.object(["auth": .text(Base64.encode(Array("\(user):\(password)".utf8)))])
         let content = JSON.object([
             "auths": .object([JSON.Member(key: registry, value: entry)])
         ])
-        guard file >= 0, writeAll(file, Array("\(content)".utf8)) else {
-            throw Complaint("\(path) can't be written: \(errorText(errno))", fix: "make room on the disk")
+        do { try FileBytes.create(path, with: Array("\(content)".utf8), isDurable: false) } catch {
+            throw Complaint(
+                "\(path) can't be written: \(errorText(error.code))", fix: "make room on the disk")
         }
     }
 }

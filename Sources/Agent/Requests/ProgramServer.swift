@@ -71,11 +71,13 @@ final class ProgramServer {
             (input, outputs) = (pipes[0].1, [(pipes[1].0, .output), (pipes[2].0, .error)])
             for own in [input] + outputs.map(\.descriptor) { _ = fcntl(own, F_SETFL, O_NONBLOCK) }
         }
-        process = mesh_fork()
-        guard process >= 0 else {
+        let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGHUP) {
+            execute(words, variables, streams)
+        }
+        guard let child else {
             throw Complaint("no process can be started: \(errorText(errno))", fix: "see mesh check there")
         }
-        if process == 0 { execute(words, variables, streams) }
+        process = child
         signal(SIGPIPE, SIG_IGN)
         for stream in Set(streams) { close(stream) }
     }
@@ -84,7 +86,6 @@ final class ProgramServer {
         func copy(_ bytes: [UInt8]) -> UnsafeMutablePointer<CChar>? {
             strdup((bytes + [0]).map { CChar(bitPattern: $0) })
         }
-        mesh_set_parent_death_signal(SIGHUP)
         setsid()
         if terminal != nil { _ = ioctl(streams[0], UInt(TIOCSCTTY), 0) }
         for (place, stream) in streams.enumerated() { dup2(stream, Int32(place)) }
@@ -104,7 +105,7 @@ final class ProgramServer {
             if poll(&polled, 1, 5_000) == 0 { kill(process, SIGKILL) }
             throw error
         }
-        let status = ProgramStart.wait(for: process)
+        let status = ChildProcess.wait(for: process)
         for index in outputs.indices { while try pass(index) {} }
         try server.send(ProgramFrame.end.with(numbers: [UInt16(truncatingIfNeeded: status)]))
         // Input that is still on its way would reset the connection before the end is read.

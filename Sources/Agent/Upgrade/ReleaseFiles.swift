@@ -151,7 +151,7 @@ package struct ReleaseSource {
         files[.package] = try HeldFile(path)
         let folder = "\(paths.upgradeFolder)/unpacked-\(getpid())"
         try KeyFiles.makeFolder(folder)
-        defer { _ = try? ToolRun.run(["rm", "-rf", "--", folder]) }
+        defer { _ = try? removeTree(folder) }
         let unpacked = try? ToolRun.run(["dpkg-deb", "--extract", "--", path, folder])
         guard unpacked?.hasSucceeded == true else {
             throw Complaint(

@@ -66,7 +66,7 @@ package struct UpgradeService {
         let reports = try create(reportsFile)
         defer { close(reports) }
         let program = ReleaseFile.command.path(in: ProgramSearch.ownFolder)
-        var start = ProgramStart(
+        var start = ChildProcess(
             [program, HostUpgrade.verb, request.json.description],
             descriptors: [
                 .copy(lock, to: STDIN_FILENO), .copy(reports, to: STDOUT_FILENO), .null(STDERR_FILENO),
@@ -74,7 +74,7 @@ package struct UpgradeService {
         (start.group, start.unblocksSignals) = (.ownSession, true)
         setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
         setenv("MESH_STATE_DIR", paths.state, 1)
-        guard start.run() != nil else {
+        guard start.spawn() != nil else {
             throw Complaint("\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
         }
     }

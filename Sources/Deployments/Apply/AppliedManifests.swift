@@ -123,14 +123,8 @@ package struct AppliedManifests {
             throw Complaint("\(parent) is no directory", fix: "mesh volume remove it")
         }
         let draft = "\(place).\(getpid())"
-        let target = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
-        defer { if target >= 0 { close(target) } }
-        guard target >= 0, writeAll(target, file.bytes), fchmod(target, 0o444) == 0, fsync(target) == 0,
-            Durable.rename(draft, to: place)
-        else {
-            let code = errno
-            unlink(draft)
-            throw Complaint("\(place) can't be written: \(errorText(code))", fix: "check its directory")
+        do { try FileBytes.replace(place, with: file.bytes, draft: draft) { fchmod($0, 0o444) == 0 } } catch {
+            throw Complaint("\(place) can't be written: \(errorText(error.code))", fix: "check its directory")
         }
     }
 

@@ -5,6 +5,7 @@ import HostSupport
 import Identity
 import Images
 import Primitives
+import SystemIO
 import Workloads
 
 struct Buildah {
@@ -23,7 +24,7 @@ struct Buildah {
         for name in entries(of: paths.state + "/builds") {
             guard let process = pid_t(name.prefix(while: \.isNumber)), kill(process, 0) < 0, errno == ESRCH
             else { continue }
-            _ = try ToolRun.run(["rm", "-rf", "--", "\(paths.state)/builds/\(name)"])
+            _ = try? removeTree("\(paths.state)/builds/\(name)")
         }
         try PrivateFolder.make(folder + "/empty", in: paths)
         _ = try file("registries.conf", Buildah.registries(local))
@@ -55,7 +56,7 @@ struct Buildah {
         Buildah.word(try run(["images", "--quiet", "--", name])) != nil
     }
 
-    func end() { _ = try? ToolRun.run(["rm", "-rf", "--", folder]) }
+    func end() { _ = try? removeTree(folder) }
 
     /// - Returns: its path.
     func file(_ name: String, _ text: String) throws(Complaint) -> String {

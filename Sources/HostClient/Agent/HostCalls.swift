@@ -10,6 +10,7 @@ import CLinuxShims
 import Glibc
 import HostSupport
 import Placement
+import SystemIO
 import Workloads
 
 package final class HostCalls {
@@ -20,7 +21,7 @@ package final class HostCalls {
     }
 
     private struct Call {
-        let process: pid_t
+        let process: pid_t?
         let stream: FrameStream
         var heardAt = monotonicMilliseconds()
         var isConnected = false
@@ -50,8 +51,7 @@ package final class HostCalls {
 
     package func start(_ query: HostQuery, at host: String) {
         guard let (own, theirs) = try? FrameStream.pair() else { return }
-        let process = mesh_fork()
-        guard process != 0 else { relay(query, host, to: theirs) }
+        let process: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) { relay(query, host, to: theirs) }
         close(theirs.descriptor)
         calls[host] = Call(process: process, stream: own)
     }
@@ -114,14 +114,11 @@ package final class HostCalls {
     private func end(_ host: String) {
         guard let call = calls.removeValue(forKey: host) else { return }
         close(call.stream.descriptor)
-        guard call.process > 0 else { return }
-        kill(call.process, SIGKILL)
-        waitpid(call.process, nil, 0)
+        if let process = call.process { ChildProcess.killAndReap(process) }
     }
 
     /// The child process.
     private func relay(_ query: HostQuery, _ host: String, to parent: FrameStream) -> Never {
-        mesh_set_parent_death_signal(SIGKILL)
         do {
             let connection = try socket.dial(host, milliseconds: HostCalls.timeoutMilliseconds, insists: true)
             let link = try HostLink(connection, to: host, paths)

@@ -5,6 +5,7 @@
 import CLinuxShims
 import Glibc
 import HostSupport
+import SystemIO
 import Workloads
 
 package final class HostSocket {
@@ -89,13 +90,12 @@ package final class HostSocket {
             size > 0
         {
             guard count == 1 else { continue }
-            if mesh_fork() == 0 {
-                mesh_set_parent_death_signal(SIGKILL)
+            ChildProcess.fork(parentDeathSignal: SIGKILL) {
                 let callee = "\(prefix)\(String(decoding: request[1..<size], as: UTF8.self)).mesh:\(port)"
                 var (socket, polled) = (dial(callee), pollfd(fd: reply, events: Int16(POLLIN), revents: 0))
                 while socket < 0, request[0] == 1, poll(&polled, 1, 100) == 0 { socket = dial(callee) }
                 hand(socket, to: reply)
-                _exit(0)
+                return 0
             }
             close(reply)
         }

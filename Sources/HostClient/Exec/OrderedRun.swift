@@ -10,6 +10,7 @@ import CLinuxShims
 import Glibc
 import HostSupport
 import Primitives
+import SystemIO
 import Workloads
 
 package struct OrderedRun {
@@ -118,9 +119,7 @@ package struct OrderedRun {
             guard signal != 0 else { exit(status >> 8 & 0xFF) }
             var none = rlimit(rlim_cur: 0, rlim_max: 0)
             setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &none)
-            var nothing = sigset_t()
-            sigemptyset(&nothing)
-            mesh_reset_signals(&nothing, &nothing)
+            ChildProcess.resetSignals()
             kill(getpid(), signal)
             exit(128 + signal)
         }

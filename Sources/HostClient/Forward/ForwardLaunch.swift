@@ -62,7 +62,7 @@ package struct ForwardLaunch {
         _ words: [String], input: Int32, output: Int32, _ paths: MeshPaths
     ) throws(Complaint) -> pid_t {
         // The caller's directory may be one that workloads don't see.
-        var start = ProgramStart(
+        var start = ChildProcess(
             ["/usr/bin/env", "-C", "/"] + words,
             descriptors: [
                 .copy(input, to: STDIN_FILENO), .copy(output, to: STDOUT_FILENO),
@@ -71,7 +71,7 @@ package struct ForwardLaunch {
         start.group = .own
         setenv("MESH_RUNTIME_DIR", paths.runtime, 1)
         setenv("MESH_STATE_DIR", paths.state, 1)
-        guard let process = start.run() else {
+        guard let process = start.spawn() else {
             throw Complaint(
                 "\(words[0]) can't be started: \(errorText(errno))", fix: "install mesh with make install")
         }
@@ -136,10 +136,8 @@ package struct ForwardLaunch {
 
     private func ended(within milliseconds: Int) -> Bool {
         let deadline = monotonicMilliseconds() + milliseconds
-        var status: Int32 = 0
         while true {
-            let child = waitpid(process, &status, WNOHANG)
-            if child == process || child < 0 && errno == ECHILD { return true }
+            if ChildProcess.reapIfEnded(process) != nil { return true }
             guard monotonicMilliseconds() < deadline else { return false }
             usleep(5_000)
         }

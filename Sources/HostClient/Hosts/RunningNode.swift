@@ -58,9 +58,9 @@ package struct RunningNode {
             open_files: UInt64(Limits.nodeOpenFiles), address_space: .max, data: .max, file_size: .max,
             processor_seconds: .max, processes: .max, nice: 0)
         mesh_take_standing(&standing)
-        var start = ProgramStart([program], descriptors: [.null(STDIN_FILENO), .null(STDOUT_FILENO)])
+        var start = ChildProcess([program], descriptors: [.null(STDIN_FILENO), .null(STDOUT_FILENO)])
         (start.group, start.variables) = (.ownSession, environment())
-        guard start.run() != nil else {
+        guard start.spawn() != nil else {
             throw Complaint("\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
         }
     }

@@ -123,9 +123,9 @@ package final class RunnerClient {
                 "mesh-runner is neither beside mesh nor on the PATH",
                 fix: "install all of mesh's programs together")
         }
-        var start = ProgramStart([program, "--detach"])
+        var start = ChildProcess([program, "--detach"])
         start.variables = SecretSources.lastingVariables
-        let status = start.run().map(ProgramStart.wait) ?? -1
+        let status = start.run() ?? -1
         guard status >= 0 else {
             throw Complaint("\(program) can't be started: \(errorText(errno))", fix: "check its permissions")
         }

@@ -19,7 +19,7 @@ package enum KeyFiles {
         let isNew = mkdir(path, 0o700) == 0
         if isNew || errno == EEXIST {
             if isNew, owner != geteuid() { chown(path, owner, gid_t.max) }
-            if MeshPaths.isPrivateFolder(path, of: geteuid()) || MeshPaths.isPrivateFolder(path, of: owner) {
+            if Directory.isPrivate(path, owner: geteuid()) || Directory.isPrivate(path, owner: owner) {
                 return
             }
         }
@@ -33,33 +33,39 @@ package enum KeyFiles {
 
     /// Writes a new file, 0600; one that is there is never replaced.
     package static func create(_ path: String, _ bytes: [UInt8]) throws(Complaint) {
-        let file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0o600)
-        guard file >= 0 else {
-            throw Complaint(
-                "\(path) can't be made: \(errorText(errno))",
-                fix: errno == EEXIST ? "name another file, or move that one away" : "check the directory")
-        }
-        defer { close(file) }
-        let owner = KeyFiles.owner(of: path)
-        if owner != geteuid() { fchown(file, owner, gid_t.max) }
-        guard writeAll(file, bytes), fsync(file) == 0 else {
-            let reason = errorText(errno)
-            unlink(path)
-            throw Complaint("\(path) can't be written: \(reason)", fix: "make room on that disk")
+        do { try FileBytes.create(path, with: bytes) { handOver($0, at: path) } } catch {
+            throw complaint(error)
         }
     }
 
-    /// Writes a file beside its place and renames it there.
-    package static func replace(_ path: String, _ bytes: [UInt8]) throws(Complaint) {
-        let fresh = path + ".new"
-        unlink(fresh)
-        try create(fresh, bytes)
-        // The bundle of all users stays readable by them.
-        if owner(of: path) != geteuid(), let former = FileStatus(path) {
-            chmod(fresh, mode_t(former.permissions & 0o644))
+    /// Makes or replaces a file in one step, and waits for the disk.
+    package static func replace(_ path: String, _ bytes: [UInt8], draft: String? = nil) throws(Complaint) {
+        do { try FileBytes.replace(path, with: bytes, draft: draft) { handOver($0, at: path) } } catch {
+            throw complaint(error)
         }
-        guard Durable.rename(fresh, to: path) else {
-            throw Complaint("\(path) can't be put in place: \(errorText(errno))", fix: "check the directory")
+    }
+
+    /// Gives a new file to its owner as far as that is possible, and so never fails.
+    private static func handOver(_ file: Int32, at path: String) -> Bool {
+        let owner: uid_t = KeyFiles.owner(of: path)
+        guard owner != geteuid() else { return true }
+        fchown(file, owner, gid_t.max)
+        // The bundle of all users stays readable by them.
+        if let former = FileStatus(path) { fchmod(file, mode_t(former.permissions & 0o644)) }
+        return true
+    }
+
+    private static func complaint(_ error: FileError) -> Complaint {
+        let reason: String = errorText(error.code)
+        switch error.call {
+        case "open":
+            return Complaint(
+                "\(error.path) can't be made: \(reason)",
+                fix: error.code == EEXIST ? "name another file, or move that one away" : "check the directory"
+            )
+        case "rename":
+            return Complaint("\(error.path) can't be put in place: \(reason)", fix: "check the directory")
+        default: return Complaint("\(error.path) can't be written: \(reason)", fix: "make room on that disk")
         }
     }
 

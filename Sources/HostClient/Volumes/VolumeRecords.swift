@@ -38,9 +38,7 @@ package struct VolumeRecords {
     package func write(_ record: VolumeRecord) throws {
         try PrivateFolder.make(paths.volumeRecordsFolder, in: paths)
         let draft = "\(file(record)).\(getpid())"
-        unlink(draft)
-        try KeyFiles.create(draft, record.item.encoded())
-        guard Durable.rename(draft, to: file(record)) else { throw DiskRoom.failure(file(record)) }
+        try KeyFiles.replace(file(record), record.item.encoded(), draft: draft)
     }
 
     /// Changes the record of a volume, which several jobs may do at once.

@@ -16,8 +16,8 @@ package enum DiskRoom {
     }
 
     /// For the error in errno.
-    package static func failure(_ path: String) -> Complaint {
-        Complaint("\(path) can't be written: \(errorText(errno))", fix: "check the room on its disk")
+    package static func failure(_ path: String, code: Int32 = errno) -> Complaint {
+        Complaint("\(path) can't be written: \(errorText(code))", fix: "check the room on its disk")
     }
 
     /// Waits until everything that was written to the disk of this folder is on it.

@@ -1,7 +1,7 @@
 import Glibc
 import SystemIO
 
-/// Whole files, read in one go and never beyond a limit.
+/// `FileBytes`, with failures in the words of a command. A read stops at its limit.
 package enum FileContent {
     package static func read(_ path: String, atMost limit: Int) throws(Complaint) -> [UInt8] {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
@@ -30,10 +30,8 @@ package enum FileContent {
     }
 
     package static func write(_ bytes: [UInt8], to path: String) throws(Complaint) {
-        let file = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
-        defer { if file >= 0 { close(file) } }
-        guard file >= 0, writeAll(file, bytes) else {
-            throw Complaint("\(path) can't be written: \(errorText(errno))", fix: "check its directory")
+        do { try FileBytes.overwrite(path, with: bytes) } catch {
+            throw Complaint("\(path) can't be written: \(errorText(error.code))", fix: "check its directory")
         }
     }
 }

@@ -10,7 +10,7 @@ extension MeshPaths {
         let userID = geteuid()
         var paths = MeshPaths(
             userID: userID, home: home(of: userID), environment: variable,
-            isUsable: { isPrivateFolder($0, of: userID) })
+            isUsable: { Directory.isPrivate($0, owner: userID) })
         paths.findDomain()
         return paths
     }
@@ -34,11 +34,6 @@ extension MeshPaths {
         return FileStatus(home)?.owner == userID ? home : nil
     }
 
-    /// Whether a folder exists, belongs to the user, and is nobody else's to write.
-    package static func isPrivateFolder(_ path: String, of userID: UInt32) -> Bool {
-        guard let status = FileStatus(path, followsLink: false) else { return false }
-        return status.isFolder && status.owner == userID && status.permissions & 0o022 == 0
-    }
 }
 
 /// What stat(2) says of a path.

@@ -2,34 +2,28 @@
 // data is: whatever the umask is, nobody but their owner gets in.
 
 import Glibc
+import SystemIO
 import Workloads
 
 package enum PrivateFolder {
     /// Makes a folder of the state folder, and those above it. The state folder itself may be one that others pass through.
     package static func make(_ folder: String, in paths: MeshPaths) throws(Complaint) {
-        var parent = ""
-        for part in paths.state.split(separator: "/").dropLast() {
-            parent += "/\(part)"
-            try makeOne(parent, mode: 0o755)
-        }
-        try makeOne(paths.state, mode: 0o700)
+        try makeMissing(paths.state)
         try check(paths.state)
         var path = paths.state
         for part in folder.dropFirst(paths.state.count).split(separator: "/") {
             path += "/\(part)"
-            try makeOne(path, mode: 0o700)
+            try makeMissing(path)
             try check(path)
             guard chmod(path, 0o700) < 0 else { continue }
             throw WriteFailure.unwritable(path)
         }
     }
 
-    private static func makeOne(_ path: String, mode: mode_t) throws(Complaint) {
-        guard mkdir(path, mode) < 0, errno != EEXIST else { return }
-        let code = errno
-        guard FileStatus(path) == nil else { return }
-        errno = code
-        throw WriteFailure.unwritable(path)
+    private static func makeMissing(_ path: String) throws(Complaint) {
+        do { try Directory.make(path, parentMode: 0o755) } catch {
+            throw WriteFailure.unwritable(error.path, code: error.code)
+        }
     }
 
     private static func check(_ path: String) throws(Complaint) {

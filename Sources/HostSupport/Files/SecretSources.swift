@@ -43,21 +43,11 @@ package enum SecretSources {
                 "\(command.subject) needs the program \(program), which isn't here",
                 fix: "install it on this machine alone (docs/SECRETS.md)", exitCode: 2)
         }
-        var ends: [Int32] = [-1, -1]
-        guard pipe(&ends) == 0 else {
-            throw Complaint("no pipe can be made: \(errorText(errno))", fix: "try again")
-        }
-        for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
         let words = ["/bin/sh", "-c", "cd \"$0\" && exec \"$@\"", command.folder] + command.words
-        let process = ProgramStart(words, descriptors: [.copy(ends[1], to: STDOUT_FILENO)]).run()
-        let code = errno
-        close(ends[1])
-        let output = FileBytes.read(ends[0], upTo: bytesMaximum + 1)
-        close(ends[0])
-        guard let process else {
-            throw Complaint("/bin/sh can't be started: \(errorText(code))", fix: "try again")
+        guard let (status, output) = ChildProcess(words).output(upTo: bytesMaximum + 1) else {
+            throw Complaint("/bin/sh can't be started: \(errorText(errno))", fix: "try again")
         }
-        return (ProgramStart.wait(for: process), output ?? [])
+        return (status, output)
     }
 
     // MARK: Keeping them in

@@ -9,9 +9,9 @@ package enum WriteFailure {
     }
 
     /// By errno.
-    package static func unwritable(_ path: String) -> Complaint {
-        errno == ENOSPC || errno == EDQUOT
+    package static func unwritable(_ path: String, code: Int32 = errno) -> Complaint {
+        code == ENOSPC || code == EDQUOT
             ? full(path)
-            : Complaint("\(path) can't be written: \(errorText(errno))", fix: "check its directory")
+            : Complaint("\(path) can't be written: \(errorText(code))", fix: "check its directory")
     }
 }

@@ -7,6 +7,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 package struct HTTPServer {
     package let listener: Int32
@@ -53,15 +54,13 @@ package struct HTTPServer {
                 continue
             }
             _ = fcntl(connection, F_SETFD, FD_CLOEXEC)
-            let child = mesh_fork()
-            if child == 0 {
+            let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGTERM) {
                 close(listener)
-                mesh_set_parent_death_signal(SIGTERM)
-                guard getppid() == server else { _exit(0) }
+                guard getppid() == server else { return 0 }
                 if children < connectionsMaximum { answer(connection) } else { refuse(connection) }
-                _exit(0)
+                return 0
             }
-            if child > 0 { children += 1 }
+            if child != nil { children += 1 }
             close(connection)
         }
     }

@@ -15,6 +15,14 @@ package enum InsideRun {
         return try ToolRun.run([launcher, "--inside-ids"] + words, through: pipe, hasStalled: hasStalled)
     }
 
+    /// As `removeTree`, for files that may belong to subordinate ids. Only a program that `mesh-launch` starts has those ids, and
+    /// the launcher of every release can start rm(1), which follows no link either.
+    package static func removeTrees(_ paths: [String], staysOnFileSystem: Bool = false) throws(Complaint)
+        -> ToolRun
+    {
+        try run(["rm", "-rf"] + (staysOnFileSystem ? ["--one-file-system"] : []) + ["--"] + paths)
+    }
+
     /// Runs a shell's script that unpacks what somebody else may have packed, an image or a volume: whatever lies in it,
     /// nothing but `folder` can be written.
     ///

@@ -31,11 +31,6 @@ package struct ServiceUnit {
         guard let program = ProgramSearch.find("systemctl", folder: "/", searchPath: searchPath) else {
             return false
         }
-        return runProgram([program] + (isRoot ? [] : ["--user"]) + words) == 0
+        return ChildProcess([program] + (isRoot ? [] : ["--user"]) + words).run() == 0
     }
-}
-
-/// Runs a program to its end, with this one's streams. Its wait status; -1 where it can't be started, with errno.
-func runProgram(_ words: [String]) -> Int32 {
-    ProgramStart(words).run().map(ProgramStart.wait) ?? -1
 }

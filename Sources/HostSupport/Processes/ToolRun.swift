@@ -33,45 +33,32 @@ package struct ToolRun {
     ) throws(Complaint) -> ToolRun {
         let (output, complaints) = (mesh_memory_file("output"), mesh_memory_file("complaints"))
         defer { for file in [output, complaints] where file >= 0 { close(file) } }
-        var streams: [ProgramStart.Descriptor] = [
-            .null(STDIN_FILENO), .copy(isShown ? STDERR_FILENO : output, to: STDOUT_FILENO),
-            .copy(complaints, to: STDERR_FILENO),
-        ]
-        var ends: [Int32] = [-1, -1]
-        if let pipe {
-            guard Glibc.pipe(&ends) == 0 else { throw missing(words[0], errno) }
-            for end in ends { _ = fcntl(end, F_SETFD, FD_CLOEXEC) }
-            if pipe.stream == STDIN_FILENO { ends.reverse() }
-            streams.append(.copy(ends[1], to: pipe.stream))
-        }
-        let process = ProgramStart(words, descriptors: streams).run()
-        let code = errno
+        let child = ChildProcess(
+            words,
+            descriptors: [
+                .null(STDIN_FILENO), .copy(isShown ? STDERR_FILENO : output, to: STDOUT_FILENO),
+                .copy(complaints, to: STDERR_FILENO),
+            ])
+        let process: pid_t
         var served: Result<Void, Complaint> = .success(())
         if let pipe {
-            close(ends[1])
+            guard let started = child.spawn(piping: pipe.stream) else { throw missing(words[0], errno) }
+            process = started.process
             let former = signal(SIGPIPE, SIG_IGN)
-            if process != nil { served = Result { () throws(Complaint) in try pipe.serve(ends[0]) } }
+            served = Result { () throws(Complaint) in try pipe.serve(started.pipe) }
             signal(SIGPIPE, former)
-            close(ends[0])
+            close(started.pipe)
+        } else {
+            guard let started = child.spawn() else { throw missing(words[0], errno) }
+            process = started
         }
-        guard let process else { throw missing(words[0], code) }
-        let status = wait(for: process, hasStalled)
+        let status: Int32 =
+            hasStalled.map { ChildProcess.wait(for: process, killingIf: $0) }
+            ?? ChildProcess.wait(for: process)
         try served.get()
         return ToolRun(
             status: status, output: try content(output),
             complaints: String(decoding: try content(complaints), as: UTF8.self))
-    }
-
-    private static func wait(for process: pid_t, _ hasStalled: (() -> Bool)?) -> Int32 {
-        guard let hasStalled else { return ProgramStart.wait(for: process) }
-        var status: Int32 = 0
-        let pidfd = mesh_pidfd_open(process)
-        defer { if pidfd >= 0 { close(pidfd) } }
-        while waitpid(process, &status, WNOHANG) == 0 {
-            var polled = pollfd(fd: pidfd, events: Int16(POLLIN), revents: 0)
-            if poll(&polled, 1, 1_000) == 0, hasStalled() { kill(process, SIGKILL) }
-        }
-        return status
     }
 
     private static func content(_ file: Int32) throws(Complaint) -> [UInt8] {

@@ -1,6 +1,7 @@
 import ArgumentParser
 import Glibc
 import HostSupport
+import SystemIO
 
 struct BundleVerb: Verb {
     static let configuration = CommandConfiguration(
@@ -48,14 +49,11 @@ struct BundleVerb: Verb {
 
     /// Never over a file that is there, nor through somebody's link.
     private static func write(_ bytes: [UInt8], to path: String) throws(Complaint) {
-        let descriptor = open(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else {
-            throw Complaint(
-                "\(path) can't be made: \(errorText(errno))", fix: "give another name by --output")
-        }
-        defer { close(descriptor) }
-        guard writeAll(descriptor, bytes) else {
-            throw Complaint("\(path) can't be written: \(errorText(errno))", fix: "free the disk")
+        do { try FileBytes.create(path, with: bytes, isDurable: false) } catch {
+            let reason: String = errorText(error.code)
+            throw error.call == "open"
+                ? Complaint("\(path) can't be made: \(reason)", fix: "give another name by --output")
+                : Complaint("\(path) can't be written: \(reason)", fix: "free the disk")
         }
     }
 }

@@ -4,6 +4,7 @@ import Glibc
 import HostSupport
 import Images
 import Primitives
+import SystemIO
 import Workloads
 
 struct DockerImage {
@@ -31,8 +32,9 @@ struct DockerImage {
         var layout = "\(paths.imageLayoutsFolder)/\(image.hash)"
         let converted = "\(paths.comingImagesFolder)/\(getpid()).gzip"
         defer {
-            _ = try? ToolRun.run(
-                ["rm", "-rf", "--", converted] + entries(of: scratch).map { "\(scratch)/\($0)" })
+            for path in [converted] + entries(of: scratch).map({ "\(scratch)/\($0)" }) {
+                _ = try? removeTree(path)
+            }
         }
         // Docker reads zstd from version 23 on.
         if try ImageDocument(in: layout).hasZstdLayers {

@@ -42,7 +42,7 @@ struct HostsRestore: Verb {
         }
         try refuse(label, paths)
         let draft = paths.state + "/.restoring"
-        defer { _ = try? InsideRun.run(["rm", "-rf", "--", draft]) }
+        defer { _ = try? InsideRun.removeTrees([draft]) }
         try unpack(sealed, into: draft)
         let aside = try replace(from: draft, paths)
         try HostsRestore.noteRestoration(after: label, paths)
@@ -84,7 +84,7 @@ struct HostsRestore: Verb {
     }
 
     private func unpack(_ sealed: SealedFile, into draft: String) throws(Complaint) {
-        if FileStatus(draft) != nil { _ = try InsideRun.run(["rm", "-rf", "--", draft]) }
+        if FileStatus(draft) != nil { _ = try InsideRun.removeTrees([draft]) }
         try KeyFiles.makeFolder(options.place.paths.state)
         try KeyFiles.makeFolder(draft)
         let script = """

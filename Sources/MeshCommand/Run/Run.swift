@@ -9,6 +9,7 @@ import HostClient
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 struct Run: ParsableCommand {
@@ -143,11 +144,9 @@ struct Run: ParsableCommand {
         let folder = FilePath.folder(of: path)
         mkdir(folder, 0o700)
         let draft = "\(path).\(getpid())"
-        let file = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0o600)
-        defer { if file >= 0 { close(file) } }
-        guard file >= 0, writeAll(file, Array(text.utf8)), rename(draft, path) == 0 else {
+        do { try FileBytes.replace(path, with: Array(text.utf8), isDurable: false, draft: draft) } catch {
             throw Complaint(
-                "\(path) can't be written: \(errorText(errno))", fix: "check its directory",
+                "\(path) can't be written: \(errorText(error.code))", fix: "check its directory",
                 exitCode: OrderedRun.ownFailure)
         }
     }

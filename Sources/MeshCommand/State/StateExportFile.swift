@@ -1,30 +1,18 @@
 import Glibc
 import HostSupport
 import ReplicatedState
+import SystemIO
 
 /// The file of an export: new, for its owner's eyes, and on disk when it is said to be written.
 enum StateExportFile {
     static func write(_ bytes: [UInt8], to path: String) throws(Complaint) {
-        let file = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
-        guard file >= 0 else {
-            throw Complaint("\(path) can't be made: \(errorText(errno))", fix: "name a new file")
-        }
-        defer { close(file) }
-        var written = 0
-        while written < bytes.count {
-            let count = bytes.withUnsafeBytes {
-                Glibc.write(file, $0.baseAddress! + written, $0.count - written)
+        do { try FileBytes.create(path, with: bytes) } catch {
+            let reason: String = errorText(error.code)
+            switch error.call {
+            case "open": throw Complaint("\(path) can't be made: \(reason)", fix: "name a new file")
+            case "fsync": throw Complaint("\(path) can't be made durable: \(reason)", fix: "check the disk")
+            default: throw Complaint("\(path) can't be written: \(reason)", fix: "make room on the disk")
             }
-            if count < 0, errno == EINTR { continue }
-            guard count > 0 else {
-                let code = errno
-                unlink(path)
-                throw Complaint("\(path) can't be written: \(errorText(code))", fix: "make room on the disk")
-            }
-            written += count
-        }
-        guard fsync(file) == 0 else {
-            throw Complaint("\(path) can't be made durable: \(errorText(errno))", fix: "check the disk")
         }
     }
 

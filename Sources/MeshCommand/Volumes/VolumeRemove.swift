@@ -39,7 +39,7 @@ struct VolumeRemove: Verb {
                 ).text
         }
         for volume in volumes {
-            let run = try InsideRun.run(["rm", "-rf", "--", volume.folder])
+            let run = try InsideRun.removeTrees([volume.folder])
             guard run.hasSucceeded else {
                 throw Complaint(
                     "\(volume.title) can't be removed: \(ImageTrouble.lastWords(run.complaints))",

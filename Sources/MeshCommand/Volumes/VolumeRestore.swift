@@ -129,7 +129,7 @@ struct VolumeRestore: Verb {
             throw WriteFailure.unwritable(volume.folder)
         }
         // What was there before.
-        _ = try? InsideRun.run(["rm", "-rf", "--", whole])
+        _ = try? InsideRun.removeTrees([whole])
     }
 
     /// - Returns: false with errno where all is as it was.

@@ -6,38 +6,37 @@ import Glibc
 import HostClient
 import HostSupport
 import Placement
+import SystemIO
 import Workloads
 
 /// A part of the agent's work, in a process of its own, so that a slow host or authority holds up nothing else.
 final class SiteJob {
     /// By `monotonicMilliseconds`.
     let begin = monotonicMilliseconds()
-    private var process: pid_t
+    private var process: pid_t?
     private var pipe: [Int32] = [-1, -1]
 
     /// - Parameter body: returns a few bytes for the agent.
     init(_ body: () throws -> String) {
-        process = mesh_pipe(&pipe) == 0 ? mesh_fork() : -1
-        guard process == 0 else {
-            close(pipe[1])
-            return
+        guard mesh_pipe(&pipe) == 0 else { return }
+        process = ChildProcess.fork(parentDeathSignal: SIGKILL) {
+            let result = Result { try body() }.mapError { Complaint($0) }
+            switch result {
+            case .success(let text): _ = writeAll(pipe[1], Array("+\(text)".utf8.prefix(2_000)))
+            case .failure(let error):
+                _ = writeAll(pipe[1], Array("-\(error.what)\n\(error.fix)".utf8.prefix(2_000)))
+            }
+            return 0
         }
-        mesh_set_parent_death_signal(SIGKILL)
-        let result = Result { try body() }.mapError { Complaint($0) }
-        switch result {
-        case .success(let text): _ = writeAll(pipe[1], Array("+\(text)".utf8.prefix(2_000)))
-        case .failure(let error):
-            _ = writeAll(pipe[1], Array("-\(error.what)\n\(error.fix)".utf8.prefix(2_000)))
-        }
-        _exit(0)
+        close(pipe[1])
     }
 
     deinit { close(pipe[0]) }
 
     /// Nil while it runs.
     func result() -> Result<String, Complaint>? {
-        if process > 0, waitpid(process, nil, WNOHANG) == 0 { return nil }
-        process = -1
+        if let process, ChildProcess.reapIfEnded(process) == nil { return nil }
+        process = nil
         var buffer = [UInt8](repeating: 0, count: 2_000)
         let count = max(0, read(pipe[0], &buffer, buffer.count))
         let text = String(decoding: buffer[..<count].dropFirst(), as: UTF8.self)

@@ -4,6 +4,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Primitives
+import SystemIO
 import Workloads
 
 package enum SiteTool: String {
@@ -54,7 +55,7 @@ package final class ScratchFolder {
         for name in entries(of: parent(paths)) {
             let path = "\(parent(paths))/\(name)"
             if FileStatus(path)?.modified ?? 0 < WallClock.now() - 3_600 {
-                _ = try? ToolRun.run(["rm", "-rf", "--", path])
+                _ = try? removeTree(path)
             }
         }
     }
@@ -72,5 +73,5 @@ package final class ScratchFolder {
         String(decoding: try FileContent.read("\(path)/\(name)", atMost: 1 << 20), as: UTF8.self)
     }
 
-    deinit { _ = try? ToolRun.run(["rm", "-rf", "--", path]) }
+    deinit { _ = try? removeTree(path) }
 }

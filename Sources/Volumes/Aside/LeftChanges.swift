@@ -41,7 +41,7 @@ package enum LeftChanges {
                         of: (try? WorkloadName(namespace: workload.namespace, name: program)) ?? workload,
                         paths)
                 }
-                _ = try InsideRun.run(["rm", "-rf", "--one-file-system", "--", folder])
+                _ = try InsideRun.removeTrees([folder], staysOnFileSystem: true)
                 return nil
             } catch {
                 return Complaint(

@@ -57,8 +57,8 @@ struct BackupTrial {
         let volumes = sources.sorted()
         let places = volumes.indices.map { paths.volumeFolder("\(name.name)-\($0)", of: name.namespace) }
         // A trial that was killed has left them.
-        _ = try InsideRun.run(["rm", "-rf", "--"] + places)
-        defer { _ = try? InsideRun.run(["rm", "-rf", "--"] + places) }
+        _ = try InsideRun.removeTrees(places)
+        defer { _ = try? InsideRun.removeTrees(places) }
         var lent: [(place: String, home: String)] = []
         defer { for (place, home) in lent { _ = try? InsideRun.run(["mv", "-T", "--", place, home]) } }
         for (volume, place) in zip(volumes, places) {
@@ -156,16 +156,16 @@ private final class Child {
     private var waitStatus: Int32?
 
     init(_ body: () throws -> Bool) throws {
-        process = mesh_fork()
-        guard process >= 0 else {
+        let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) { [output] in
+            dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO)
+            for stream in [STDOUT_FILENO, STDERR_FILENO] { dup2(output, stream) }
+            do { return try body() ? 0 : 1 } catch { StandardError.write(Complaint(error).what + "\n") }
+            return 1
+        }
+        guard let child else {
             throw Complaint("no process can be started: \(errorText(errno))", fix: "see mesh check")
         }
-        guard process == 0 else { return }
-        mesh_set_parent_death_signal(SIGKILL)
-        dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO)
-        for stream in [STDOUT_FILENO, STDERR_FILENO] { dup2(output, stream) }
-        do { _exit(try body() ? 0 : 1) } catch { StandardError.write(Complaint(error).what + "\n") }
-        _exit(1)
+        process = child
     }
 
     /// Nil while it runs.

@@ -6,6 +6,7 @@ import HostClient
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 package struct HeldRepository {
@@ -103,10 +104,8 @@ package struct HeldRepository {
         if name.hasPrefix("data/") { try DiskRoom.need(body.count, at: folder) }
         let parent = FilePath.folder(of: path)
         try PrivateFolder.make(parent, in: paths)
-        unlink(draft)
-        try KeyFiles.create(draft, body)
-        guard rename(draft, path) == 0 else { throw DiskRoom.failure(path) }
-        for changed in [parent, FilePath.folder(of: parent)] { try DiskRoom.syncOne(changed) }
+        try KeyFiles.replace(path, body, draft: draft)
+        try DiskRoom.syncOne(Directory.parent(of: parent))
     }
 
     private func response(

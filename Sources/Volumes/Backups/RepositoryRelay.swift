@@ -9,6 +9,7 @@ import HostClient
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 final class RepositoryRelay {
@@ -16,7 +17,7 @@ final class RepositoryRelay {
     let repository: String
     private let host: String
     private let link: HostLink
-    private let process: pid_t
+    private let process: pid_t?
     /// Brings the child's failure.
     private let stream: FrameStream
     private var knownFailure: Complaint?
@@ -35,16 +36,14 @@ final class RepositoryRelay {
         defer { close(listener) }
         let token = try KeyFiles.random().withUnsafeBytes { Array($0).hex }
         let (own, other) = try FrameStream.pair()
-        let child = mesh_fork()
-        if child == 0 {
-            mesh_set_parent_death_signal(SIGKILL)
+        let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
             signal(SIGCHLD, SIG_IGN)
             signal(SIGPIPE, SIG_IGN)
             do { while true { try RepositoryRelay.relay(listener, token, link) } } catch {
                 try? other.send(
                     HostMessage.refused(what: Complaint(error).what, fix: Complaint(error).fix).encoded())
             }
-            _exit(1)
+            return 1
         }
         close(other.descriptor)
         (self.host, self.link, process, stream) = (host, link, child, own)
@@ -68,7 +67,7 @@ final class RepositoryRelay {
     }
 
     deinit {
-        if process > 0, kill(process, SIGKILL) == 0 { waitpid(process, nil, 0) }
+        if let process { ChildProcess.killAndReap(process) }
         close(stream.descriptor)
     }
 
@@ -101,9 +100,9 @@ final class RepositoryRelay {
         try link.send(Array(head.rest) + rest)
         let response = try link.answerBytes(within: 6 * HostLink.silenceSeconds)
         // restic may send its next request before it has read this answer.
-        guard mesh_fork() == 0 else { return }
-        mesh_set_parent_death_signal(SIGKILL)
-        client.setTimeout(seconds: HostLink.workSeconds)
-        _exit(writeAll(client.descriptor, response) ? 0 : 1)
+        ChildProcess.fork(parentDeathSignal: SIGKILL) {
+            client.setTimeout(seconds: HostLink.workSeconds)
+            return writeAll(client.descriptor, response) ? 0 : 1
+        }
     }
 }

@@ -9,6 +9,7 @@
 
 import Glibc
 import HostSupport
+import SystemIO
 import Workloads
 
 extension Restic {
@@ -68,7 +69,7 @@ extension Restic {
             try command.run(["init"])
             return
         }
-        _ = try ToolRun.run(["mkdir", "-p", "-m", "700", "--", folder])
+        _ = try? Directory.make(folder, parentMode: 0o777)
         try RepositoryDirectory(path: folder).locked {
             if FileStatus(folder + "/config") == nil { try command.run(["init"]) }
         }

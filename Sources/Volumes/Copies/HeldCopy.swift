@@ -219,7 +219,7 @@ package struct HeldCopy {
         for folder in folders {
             let lock = open(folder + ".lock", O_RDWR | O_CLOEXEC)
             guard lock >= 0 else { continue }
-            if flock(lock, LOCK_EX | LOCK_NB) == 0 { _ = try? InsideRun.run(["rm", "-rf", "--", folder]) }
+            if flock(lock, LOCK_EX | LOCK_NB) == 0 { _ = try? InsideRun.removeTrees([folder]) }
             close(lock)
         }
     }

@@ -10,13 +10,14 @@
 import CLinuxShims
 import Glibc
 import HostSupport
+import SystemIO
 
 struct ProgramPause {
     static let millisecondsMaximum = 900
 
     /// By `monotonicMilliseconds`.
     let deadline: Int
-    private let holder: pid_t
+    private let holder: pid_t?
     private let stream: FrameStream
 
     /// Nil where some thread didn't stop in time.
@@ -28,8 +29,7 @@ struct ProgramPause {
         }
         let (own, other) = try FrameStream.pair()
         (stream, deadline) = (own, monotonicMilliseconds() + ProgramPause.millisecondsMaximum)
-        holder = mesh_fork()
-        if holder == 0 {
+        holder = ChildProcess.fork { [deadline] in
             close(own.descriptor)
             ProgramPause.hold(writers, until: deadline, other)
         }
@@ -47,9 +47,7 @@ struct ProgramPause {
     func end() -> Bool {
         shutdown(stream.descriptor, Int32(SHUT_RDWR))
         close(stream.descriptor)
-        var status: Int32 = -1
-        while holder > 0, waitpid(holder, &status, 0) < 0, errno == EINTR {}
-        return status == 0
+        return holder.map { ChildProcess.wait(for: $0, unknown: -1) } == 0
     }
 
     private static func hold(_ writers: VolumeWriters, until deadline: Int, _ stream: FrameStream) -> Never {

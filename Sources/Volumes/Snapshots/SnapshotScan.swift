@@ -226,9 +226,9 @@ final class SnapshotScan {
         for (name, bytes) in [
             ("index", index.encoded()), ("stamps", CBOR.array([SnapshotScan.boot] + pairs).encoded()),
         ] {
-            let file = open("\(folder)/\(name)", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
-            defer { if file >= 0 { close(file) } }
-            guard file >= 0, writeAll(file, bytes) else { throw DiskRoom.failure(folder) }
+            do { try FileBytes.overwrite("\(folder)/\(name)", with: bytes) } catch {
+                throw DiskRoom.failure(folder, code: error.code)
+            }
         }
     }
 

@@ -68,6 +68,6 @@ package final class SnapshotStore {
     }
 
     package func remove() {
-        if FileStatus(folder) != nil { _ = try? InsideRun.run(["rm", "-rf", "--", folder]) }
+        if FileStatus(folder) != nil { _ = try? InsideRun.removeTrees([folder]) }
     }
 }

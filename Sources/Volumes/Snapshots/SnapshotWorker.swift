@@ -30,13 +30,13 @@ package final class SnapshotWorker {
         let (own, other) = try FrameStream.pair()
         defer { close(other.descriptor) }
         stream = own
-        let start = ProgramStart(
+        let start = ChildProcess(
             words,
             descriptors: [
                 .copy(other.descriptor, to: STDIN_FILENO),
                 lock.map { .copy($0, to: STDOUT_FILENO) } ?? .null(STDOUT_FILENO),
             ])
-        guard let started = start.run() else {
+        guard let started = start.spawn() else {
             throw Complaint("\(words[0]) can't be started: \(errorText(errno))", fix: "check its permissions")
         }
         process = started
@@ -45,7 +45,7 @@ package final class SnapshotWorker {
     deinit {
         shutdown(stream.descriptor, Int32(SHUT_RDWR))
         close(stream.descriptor)
-        if process > 0 { waitpid(process, nil, 0) }
+        if process > 0 { ChildProcess.wait(for: process) }
     }
 
     func pass(mapped: Set<UInt64>, until deadline: Int = .max) throws -> Outcome {
