@@ -1,5 +1,6 @@
 // Stopping with the workload, and giving the terminal back.
 
+import CLinuxShims
 import Glibc
 import SystemIO
 
