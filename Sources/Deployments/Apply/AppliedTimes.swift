@@ -40,11 +40,6 @@ package enum AppliedTimes {
     static func outcome(_ spec: WorkloadSpec, _ runner: RunnerClient) throws(Complaint) -> String? {
         guard spec.schedule.isSet else { return nil }
         let kept = try runner.list().first { $0.workload == spec.workload }
-        return span(until: kept?.nextRun).map { "runs next in \($0)" } ?? "is applied, and never runs"
-    }
-
-    /// `4m12s`; nil where there is no such time.
-    package static func span(until time: WallTime?) -> String? {
-        time.map { Amount.span(seconds: max(0, Int($0.seconds) - WallClock.now())) }
+        return Amount.span(until: kept?.nextRun).map { "runs next in \($0)" } ?? "is applied, and never runs"
     }
 }

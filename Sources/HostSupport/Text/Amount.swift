@@ -103,3 +103,10 @@ package enum WallClock {
             + "\(two(parts.tm_hour)):\(two(parts.tm_min)):\(two(parts.tm_sec))Z"
     }
 }
+
+extension Amount {
+    /// `4m12s`; nil where there is no such time.
+    package static func span(until time: WallTime?) -> String? {
+        time.map { Amount.span(seconds: max(0, Int($0.seconds) - WallClock.now())) }
+    }
+}

@@ -70,3 +70,13 @@ package struct StoredRecords {
         return lines(from: max(0, size - bytes), atMost: bytes).flows
     }
 }
+
+extension StoredRecords {
+    /// The files of the mesh, and those below further directories, each once.
+    package static func all(in paths: MeshPaths, and folders: [String]) -> [StoredRecords] {
+        var seen: Set<String> = []
+        return ([paths.state + "/records"] + folders).flatMap(StoredRecords.all(under:)).filter {
+            seen.insert($0.path).inserted
+        }
+    }
+}

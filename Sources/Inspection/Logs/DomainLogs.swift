@@ -13,13 +13,13 @@ import Primitives
 import SystemIO
 import Workloads
 
-package final class DomainLogs {
-    package private(set) var view: DomainView
+final class DomainLogs {
+    private(set) var view: DomainView
     private let selection: LogSelection
     private let own: HostLogs?
     private let calls: HostCalls?
     private var streams: [LogStream] = []
-    package private(set) var origins: [LogOrigin] = []
+    private(set) var origins: [LogOrigin] = []
     private var printer: OutputPrinter
     private var tail = TailCut()
 
@@ -29,7 +29,7 @@ package final class DomainLogs {
     private static let tailMaximum = 100_000
 
     /// Returns once each host has said which logs it has, or has failed.
-    package init(_ selection: LogSelection, _ view: DomainView, _ printer: OutputPrinter) throws {
+    init(_ selection: LogSelection, _ view: DomainView, _ printer: OutputPrinter) throws {
         (self.selection, self.view, self.printer) = (selection, view, printer)
         calls = try view.call(HostQuery(kind: .logs, details: selection.json), lasts: selection.follows)
         own = view.includesOwn ? try HostLogs(selection, view.paths) : nil
@@ -47,7 +47,7 @@ package final class DomainLogs {
     }
 
     /// - Parameter goesOn: asked while following, when no log is being written.
-    package func print(goesOn: () -> Bool) throws {
+    func write(to output: LogsReport.Output, goesOn: () -> Bool) throws {
         while true {
             // Before the reading: what is written until then is read.
             let follows =
@@ -55,9 +55,9 @@ package final class DomainLogs {
                 && (own?.isWritten == true || streams.contains(where: \.isWritten) || goesOn())
             own?.wake()
             for stream in streams where stream.host == nil { stream.isBehind = true }
-            let isHeld = try printEarliest(holds: follows && calls != nil)
+            let isHeld = try printEarliest(holds: follows && calls != nil, to: output)
             if !isHeld { printer.flush() }
-            try write()
+            try flush(to: output)
             guard follows else { break }
             calls?.resume { host in HostQuery(kind: .logs, details: stream(of: host).resuming(selection).json)
             }
@@ -68,12 +68,12 @@ package final class DomainLogs {
             receive(from: calls.open.filter { stream(of: $0).lines.isEmpty }, milliseconds: 50)
         }
         if own?.hasMissed == true || streams.contains(where: \.hasMissed) {
-            StandardError.write("mesh: some output was gone before it could be read\n")
+            try output([], "mesh: some output was gone before it could be read\n")
         }
     }
 
     /// - Returns: whether a line is held back.
-    private func printEarliest(holds: Bool) throws -> Bool {
+    private func printEarliest(holds: Bool, to output: LogsReport.Output) throws -> Bool {
         let now = monotonicMilliseconds()
         let fresh = Array(
             WallTime(milliseconds: WallTime.current().milliseconds - Int64(DomainLogs.holdMilliseconds))
@@ -89,7 +89,9 @@ package final class DomainLogs {
             if tail.keeps(line, of: origins[origin].workload, from: origin) {
                 printer.add(line, from: origin)
             }
-            if printer.text.count > DomainLogs.batchBytes || !printer.remarks.isEmpty { try write() }
+            if printer.text.count > DomainLogs.batchBytes || !printer.remarks.isEmpty {
+                try flush(to: output)
+            }
             if stream.lines.isEmpty { fill() }
         }
         return false
@@ -104,11 +106,9 @@ package final class DomainLogs {
         return best?.stream
     }
 
-    private func write() throws(Complaint) {
+    private func flush(to output: LogsReport.Output) throws {
         let (text, remarks) = printer.take()
-        try StandardOutput.write(text)
-        if !remarks.isEmpty { StandardError.write(remarks) }
-        if !view.warning.isEmpty { view.tellWarning() }
+        try output(text, remarks + view.takeWarning())
     }
 
     // MARK: Reading

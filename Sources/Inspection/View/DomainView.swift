@@ -122,10 +122,10 @@ package struct DomainView {
 
     private mutating func note(_ text: String) { warning += Table.visible("mesh: \(text)") + "\n" }
 
-    /// For verbs that go on.
-    package mutating func tellWarning() {
-        StandardError.write(warning)
-        warning = ""
+    /// The warnings since the last call.
+    package mutating func takeWarning() -> String {
+        defer { warning = "" }
+        return warning
     }
 
     /// Each host's answer; this host's comes first, and has no name.

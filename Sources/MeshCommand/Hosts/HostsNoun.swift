@@ -3,6 +3,7 @@ import Deployments
 import HostClient
 import HostSupport
 import Identity
+import Inspection
 import Primitives
 import SidecarProtocol
 import Volumes
@@ -36,21 +37,9 @@ struct HostsList: Verb {
     @OptionGroup var options: ReportOptions
 
     func answer() throws -> Answer {
-        let hosts = try NodeQuestion.hosts(options.place.paths)
-        let managers = try DomainManagers(options.place.paths)
-        let balance = HostBalance(options.place.paths)
-        if options.json { return Answer(text: "\(HostsList.json(hosts, managers, balance))\n") }
-        var table = Table(["HOST", "ADDRESSES", "SINCE", "SEEN", "VERSION", "ROLE", "RUNS"])
-        for host in hosts {
-            table.add([
-                host.name + (host.isOwn ? " (this one)" : ""),
-                host.endpoints.isEmpty ? "-" : host.endpoints.map(\.description).joined(separator: ", "),
-                WallClock.rfc3339(Int(host.firstSeen.seconds)),
-                host.isHere ? "now" : WallClock.rfc3339(Int(host.lastSeen.seconds)),
-                host.version.isEmpty ? "-" : host.version, managers?.role(of: host) ?? "-",
-                balance.text(of: host.name),
-            ])
-        }
+        let report = try HostsReport(options.place.paths)
+        if options.json { return Answer(text: "\(report.json)\n") }
+        let hosts: [KnownHost] = report.hosts
         let isMissing = hosts.contains { !$0.isHere && !$0.isOwn }
         let internet = isMissing ? ReachChecks.status(options.place.paths)?.internet?.line ?? "" : ""
         let clocks = ClockChecks.findings(hosts, options.place.paths).map { "\($0.text); \($0.fix)\n" }
@@ -61,31 +50,8 @@ struct HostsList: Verb {
                     ? "no host is known yet, this one included: another joins by mesh invite\n" : clocks)
         }
         return Answer(
-            text: table.text + clocks + internet
-                + (managers?.wayOut.map { "no manager answers: \($0)\n" } ?? ""))
-    }
-
-    private static func json(_ hosts: [KnownHost], _ managers: DomainManagers?, _ balance: HostBalance)
-        -> JSON
-    {
-        .list(
-            hosts.map { host in
-                .object([
-                    "host": .text(host.name),
-                    "addresses": .list(host.endpoints.map { .text($0.description) }),
-                    "first_seen": .text(WallClock.rfc3339(Int(host.firstSeen.seconds))),
-                    "last_seen": .text(WallClock.rfc3339(Int(host.lastSeen.seconds))),
-                    "here": .bool(host.isHere), "own": .bool(host.isOwn),
-                    "version": host.version.isEmpty ? .null : .text(host.version),
-                    "issuer_key_id": .text(host.issuerKeyID.hex), "operates": .bool(host.mayOperate),
-                    "manager": .bool(managers?.manages(host) ?? false),
-                    "standby": .bool(managers?.mayTakeOver(host) ?? false),
-                    "operating_key_ids": .list(host.keyIDs.map { .text($0.hex) }),
-                    "clock_ahead_seconds": .number(Int(host.clockAhead)),
-                    "instances": balance.instances(on: host.name).map { .number($0) } ?? .null,
-                    "pressure": balance.pressure(on: host.name).map { .text("\($0)") } ?? .null,
-                ])
-            })
+            text: report.table + clocks + internet
+                + (report.managers?.wayOut.map { "no manager answers: \($0)\n" } ?? ""))
     }
 }
 

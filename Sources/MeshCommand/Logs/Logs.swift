@@ -71,38 +71,24 @@ struct Logs: ParsableCommand {
     }
 
     func run() throws {
-        let paths = options.place.paths
         _ = try grep.map { try LogFilter($0, ignoresCase: ignoreCase) }
-        var view = try DomainView(knowing: hosts.value, paths)
-        let running = Instance.folders(in: paths).map {
-            Instance(folder: $0, status: .failure(.gone)).workload
-        }
-        let names = try LogNames(
-            workloads, here: Set(OutputFolder.all(in: paths).map(\.workload) + running),
-            shared: Set(view.shared.map(\.description)),
-            applied: Logs.workloads(ofFile:))
         let time = try since.map { (text) throws(ValidationError) in try Logs.time(text, now: WallClock.now())
         }
         let selection = LogSelection(
-            patterns: names.patterns, last: last, since: time.map { String(decoding: $0, as: UTF8.self) },
+            patterns: workloads, last: last, since: time.map { String(decoding: $0, as: UTF8.self) },
             only: only.flatMap { OutputLine.Stream(rawValue: $0.rawValue) }, program: program, grep: grep,
             ignoresCase: ignoreCase,
             follows: follow)
-        if !names.isHere || hosts.host != nil {
-            view.choose(for: view.shared.filter { selection.matches($0.description) }.sorted())
+        var report = LogsReport(
+            selection, hosts: hosts.value, as: options.json ? .json : timestamps ? .timestamps : .text)
+        report.isTerminal = isatty(STDOUT_FILENO) == 1 && isatty(STDERR_FILENO) == 1
+        report.namesWorkloads = prefix
+        report.workloadsOfFile = Logs.workloads(ofFile:)
+        let exitCode: Int32 = try report.write(options.place.paths) { text, remarks in
+            try StandardOutput.write(text)
+            if !remarks.isEmpty { StandardError.write(remarks) }
         }
-        let printer = OutputPrinter(
-            options.json ? .json : timestamps ? .timestamps : .text,
-            isTerminal: isatty(STDOUT_FILENO) == 1 && isatty(STDERR_FILENO) == 1,
-            namesWorkloads: prefix ?? names.isGroup)
-        let logs = try DomainLogs(selection, view, printer)
-        var kept = ManagedWatch(selection, paths, isActive: follow && (names.isGroup || !view.hosts.isEmpty))
-        guard !logs.origins.isEmpty || kept.goesOn() else {
-            StandardError.write(logs.view.warning)
-            throw missing(logs.view, isGroup: names.isGroup)
-        }
-        try logs.print { kept.goesOn() }
-        if logs.view.exitCode != 0 { throw ExitCode(logs.view.exitCode) }
+        if exitCode != 0 { throw ExitCode(exitCode) }
     }
 
     private static func workloads(ofFile file: String?) -> [String] {
@@ -110,29 +96,6 @@ struct Logs: ParsableCommand {
             let files = try? ComposeFolder.named([file].compactMap { $0 }, nil)
         else { return [] }
         return (try? AppliedFiles(files, trustDomain: nil))?.workloads.map(\.spec.workload.description) ?? []
-    }
-
-    private func missing(_ view: DomainView, isGroup: Bool) -> Complaint {
-        let name = workloads.joined(separator: " ")
-        if let workload = view.workloads(called: name).first, program == nil {
-            return Complaint("no host that was asked has a log of \(workload)", fix: "see mesh ps")
-        }
-        guard !isGroup else {
-            return Complaint(
-                "there is no log of \(name.isEmpty ? "any workload" : name)", fix: "mesh ps shows the names")
-        }
-        do {
-            let programs = Set(
-                try Logs.folders(of: InstanceName(name).workload, in: view.paths).compactMap(\.program)
-            ).sorted()
-            guard let program else {
-                return Complaint("there is no log of \"\(name)\"", fix: "mesh ps shows the instances")
-            }
-            return Complaint(
-                "\(name) has no log of a program \"\(program)\"",
-                fix: programs.isEmpty
-                    ? "leave --program out" : "use one of: \(programs.joined(separator: ", "))")
-        } catch { return error }
     }
 
     /// What the log's times begin with at a time, or so long ago.
@@ -149,30 +112,5 @@ struct Logs: ParsableCommand {
                 "--since \(text) is no time; write 90s, 10m, 2h or 7d, 2026-03-01 or 2026-03-01T12:30:00Z")
         }
         return Array(WallClock.rfc3339(seconds).utf8.dropLast())
-    }
-
-    /// The folders of the one workload that is meant.
-    static func folders(of name: String, in paths: MeshPaths) throws(Complaint) -> [OutputFolder] {
-        let all = OutputFolder.all(in: paths)
-        let found = all.filter { $0.workload == name || $0.workload.hasSuffix("/" + name) }
-        let workloads = Set(found.map(\.workload)).sorted()
-        guard workloads.count <= 1 else {
-            throw Complaint(
-                "\"\(name)\" means several workloads", fix: "use one of: \(workloads.joined(separator: ", "))"
-            )
-        }
-        guard found.isEmpty else { return found }
-        let instances = (try? Instance.all(in: paths)) ?? []
-        if instances.contains(where: { $0.isCalled(name) }) {
-            throw Complaint(
-                "\(name) keeps no log: its output goes to where it was started",
-                fix: "start it without a terminal and with --log 10mb, or log: 10mb in its file")
-        }
-        let near = Spelling.nearest(
-            to: name, among: all.map { $0.workload.split(separator: "/").last.map(String.init) ?? "" })
-        throw Complaint(
-            "there is no log of \"\(name)\"",
-            fix: near.map { "did you mean \($0)?" }
-                ?? "a workload without a terminal keeps one with --log 10mb, or log: 10mb in its file")
     }
 }

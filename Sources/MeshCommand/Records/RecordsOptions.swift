@@ -15,9 +15,6 @@ struct RecordsOptions: ParsableArguments {
 
     /// All of the mesh's, and those that are named, each file once.
     func files(_ paths: MeshPaths) -> [StoredRecords] {
-        var seen: Set<String> = []
-        return ([paths.state + "/records"] + folders).flatMap(StoredRecords.all(under:)).filter {
-            seen.insert($0.path).inserted
-        }
+        StoredRecords.all(in: paths, and: folders)
     }
 }

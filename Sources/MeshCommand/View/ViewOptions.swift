@@ -1,4 +1,5 @@
 import ArgumentParser
+import HostSupport
 import Inspection
 
 struct ViewOptions: ParsableArguments {
@@ -12,4 +13,9 @@ struct ViewOptions: ParsableArguments {
     func validate() throws {
         guard !local || host == nil else { throw ValidationError("--local and --host exclude each other") }
     }
+}
+
+extension DomainView {
+    /// For commands that go on.
+    mutating func tellWarning() { StandardError.write(takeWarning()) }
 }

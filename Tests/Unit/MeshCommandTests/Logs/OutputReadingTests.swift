@@ -30,7 +30,7 @@ import Workloads
     private func read(
         last: Int? = nil, since: String? = nil, _ form: OutputPrinter.Form = .text
     ) throws -> (text: String, remarks: String) {
-        let folders = try Logs.folders(of: "web", in: mesh.paths)
+        let folders = try LogsReport.folders(of: "web", in: mesh.paths)
         var output = MergedOutput(folders, last: last, since: try since.map { try Logs.time($0, now: 0) })
         var printer = OutputPrinter(form)
         while let (line, folder) = output.next() { printer.add(line, from: folder) }
@@ -98,7 +98,9 @@ import Workloads
         mesh.start("default/other")
         AdminClient.$patience.withValue(60_000) {
             for (name, fix) in [("wep", "did you mean web?"), ("other", "--log 10mb")] {
-                let complaint = #expect(throws: Complaint.self) { try Logs.folders(of: name, in: mesh.paths) }
+                let complaint = #expect(throws: Complaint.self) {
+                    try LogsReport.folders(of: name, in: mesh.paths)
+                }
                 #expect(complaint?.fix.contains(fix) == true, "\(name)")
             }
         }

@@ -4,7 +4,6 @@ import Deployments
 import HostClient
 import HostSupport
 import Identity
-import Inspection
 import Placement
 import Primitives
 import SystemIO
@@ -81,7 +80,7 @@ struct PsRow {
 
     var stateAndSpan: [String] {
         if isLost { return ["host doesn't answer", "-"] }
-        if kept.state == .ended, let span = AppliedTimes.span(until: kept.nextRun) {
+        if kept.state == .ended, let span = Amount.span(until: kept.nextRun) {
             return ["runs next", "in \(span)"]
         }
         let span = Amount.span(seconds: Int(kept.span.milliseconds / 1000))

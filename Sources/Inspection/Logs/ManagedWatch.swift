@@ -3,7 +3,6 @@
 import HostClient
 import HostSupport
 import Identity
-import Inspection
 import Placement
 import Workloads
 

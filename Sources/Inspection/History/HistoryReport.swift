@@ -1,0 +1,101 @@
+// A selection of the domain's events, for `mesh history` and the page.
+
+import HostClient
+import HostSupport
+import Identity
+import Placement
+import Primitives
+import Workloads
+
+package struct HistoryReport {
+    private let names: [String]
+    /// The beginning of an RFC 3339 time.
+    private let since: String?
+    private let kinds: [String]
+    private let host: String?
+    private let last: Int?
+
+    package init(names: [String], since: String? = nil, kinds: [String] = [], host: String? = nil, last: Int?)
+    {
+        self.names = names
+        self.since = since
+        self.kinds = kinds
+        self.host = host
+        self.last = last
+    }
+
+    package func answer(_ paths: MeshPaths, isJSON: Bool) throws -> Answer {
+        let hosts = HistoryReport.awaitRunner(paths)
+        let history = try StoredHistory(paths)
+        var events = try chosen(from: history.events, paths)
+        let limit = last ?? (since == nil ? 100 : .max)
+        let earlier = max(0, events.count - limit)
+        events.removeFirst(earlier)
+        var notes = history.damaged.map { "\($0) is damaged, and its entries are missing" }
+        let sealed = history.sealed.intersection(events.map(\.recorder)).sorted()
+        if !sealed.isEmpty {
+            notes.append(
+                "the last output from \(sealed.joined(separator: ", ")) is encrypted; a manager can read it (mesh hosts)"
+            )
+        }
+        let silent = Set(hosts).subtracting(history.events.map(\.recorder)).sorted()
+        if !silent.isEmpty {
+            notes.append(
+                "no history has come from \(silent.joined(separator: ", ")); hosts of earlier releases keep none"
+            )
+        }
+        if earlier > 0, last == nil {
+            notes.append("\(earlier) earlier entries are left out; see --since or --last all")
+        }
+        let text =
+            isJSON
+            ? "\(JSON.object(["history": .list(events.map(\.json)), "earlier": .number(earlier)]))\n"
+            : HistoryReport.text(events)
+        return Answer(text: text, warning: notes.map { Table.visible("note: \($0)") + "\n" }.joined())
+    }
+
+    /// A question wakes the runner, which has saved all that it knows before it takes the next one.
+    ///
+    /// - Returns: the other hosts that answer.
+    private static func awaitRunner(_ paths: MeshPaths) -> [String] {
+        guard let runner = try? RunnerClient(paths), (try? runner.list()) != nil else { return [] }
+        return ((try? DomainHosts(runner)?.all()) ?? []).filter(\.isAlive).map(\.hostStatus.host)
+    }
+
+    private func chosen(from all: [StoredHistory.Event], _ paths: MeshPaths) throws -> [StoredHistory.Event] {
+        var (workloads, hosts) = ([String](), [String]())
+        for name in names {
+            if all.contains(where: { $0.isAbout(name) }) {
+                workloads.append(name)
+            } else if all.contains(where: { $0.host == name }) {
+                hosts.append(name)
+            } else if !StoredOrders.specs(in: paths).keys.contains(where: {
+                [$0.name, "\($0)", $0.namespace].contains(name)
+            }) {
+                let known = Set(all.compactMap { $0.entry.name.split(separator: "/").last.map(String.init) })
+                throw Complaint(
+                    "the history has nothing of the name \"\(name)\"",
+                    fix: Spelling.nearest(to: name, among: known.sorted()).map { "did you mean \($0)?" }
+                        ?? "it covers what mesh apply runs; see mesh history without a name")
+            }
+        }
+        return all.filter { event in
+            (names.isEmpty || workloads.contains(where: event.isAbout) || hosts.contains(event.host))
+                && (host == nil || event.host == host) && (kinds.isEmpty || kinds.contains(event.entry.kind))
+                && since.map { event.entry.time.rfc3339 >= $0 } != false
+        }
+    }
+
+    private static func text(_ events: [StoredHistory.Event]) -> String {
+        guard !events.isEmpty else { return "Nothing is on record.\n" }
+        var table = Table(["TIME", "HOST", "WORKLOAD", "KIND", "EVENT"])
+        for event in events {
+            let entry = event.entry
+            let name =
+                entry.name.isEmpty
+                ? "-" : entry.name + (entry.instance > 0 ? ".\(Int(entry.instance) + 1)" : "")
+            table.add([entry.time.shortText, event.host, name, entry.kind, event.text])
+        }
+        return table.text
+    }
+}

@@ -1,0 +1,56 @@
+// The hosts that the node knows, for `mesh hosts` and the page.
+
+import HostClient
+import HostSupport
+import Identity
+import Primitives
+import SidecarProtocol
+import Workloads
+
+package struct HostsReport {
+    package let hosts: [KnownHost]
+    package let managers: DomainManagers?
+    private let balance: HostBalance
+
+    package init(_ paths: MeshPaths) throws {
+        hosts = try NodeQuestion.hosts(paths)
+        managers = try DomainManagers(paths)
+        balance = HostBalance(paths)
+    }
+
+    package var table: String {
+        var table = Table(["HOST", "ADDRESSES", "SINCE", "SEEN", "VERSION", "ROLE", "RUNS"])
+        for host in hosts {
+            table.add([
+                host.name + (host.isOwn ? " (this one)" : ""),
+                host.endpoints.isEmpty ? "-" : host.endpoints.map(\.description).joined(separator: ", "),
+                WallClock.rfc3339(Int(host.firstSeen.seconds)),
+                host.isHere ? "now" : WallClock.rfc3339(Int(host.lastSeen.seconds)),
+                host.version.isEmpty ? "-" : host.version, managers?.role(of: host) ?? "-",
+                balance.text(of: host.name),
+            ])
+        }
+        return table.text
+    }
+
+    package var json: JSON {
+        .list(
+            hosts.map { host in
+                .object([
+                    "host": .text(host.name),
+                    "addresses": .list(host.endpoints.map { .text($0.description) }),
+                    "first_seen": .text(WallClock.rfc3339(Int(host.firstSeen.seconds))),
+                    "last_seen": .text(WallClock.rfc3339(Int(host.lastSeen.seconds))),
+                    "here": .bool(host.isHere), "own": .bool(host.isOwn),
+                    "version": host.version.isEmpty ? .null : .text(host.version),
+                    "issuer_key_id": .text(host.issuerKeyID.hex), "operates": .bool(host.mayOperate),
+                    "manager": .bool(managers?.manages(host) ?? false),
+                    "standby": .bool(managers?.mayTakeOver(host) ?? false),
+                    "operating_key_ids": .list(host.keyIDs.map { .text($0.hex) }),
+                    "clock_ahead_seconds": .number(Int(host.clockAhead)),
+                    "instances": balance.instances(on: host.name).map { .number($0) } ?? .null,
+                    "pressure": balance.pressure(on: host.name).map { .text("\($0)") } ?? .null,
+                ])
+            })
+    }
+}

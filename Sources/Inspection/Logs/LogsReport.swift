@@ -1,0 +1,104 @@
+// The output of the workloads that some names mean, for `mesh logs`, the page and the Docker API.
+
+import HostClient
+import HostSupport
+import Identity
+import Workloads
+
+package struct LogsReport {
+    /// Takes the programs' lines, and mesh's remarks on them. While following it is also called without any, and may throw to stop.
+    package typealias Output = (_ text: [UInt8], _ remarks: String) throws -> Void
+
+    private let wanted: LogSelection
+    private let hosts: HostSelection
+    private let form: OutputPrinter.Form
+    package var isTerminal: Bool = false
+    /// Whether each line begins with its workload; nil for only where there may be several.
+    package var namesWorkloads: Bool?
+    /// See `LogNames`.
+    package var workloadsOfFile: (String?) -> [String] = { _ in [] }
+
+    /// - Parameter wanted: its patterns are names as a person types them.
+    package init(_ wanted: LogSelection, hosts: HostSelection, as form: OutputPrinter.Form) {
+        self.wanted = wanted
+        self.hosts = hosts
+        self.form = form
+    }
+
+    /// - Returns: the exit code, which is 1 where a host's part is missing.
+    package func write(_ paths: MeshPaths, to output: Output) throws -> Int32 {
+        var view = try DomainView(knowing: hosts, paths)
+        let running = Instance.folders(in: paths).map {
+            Instance(folder: $0, status: .failure(.gone)).workload
+        }
+        let names = try LogNames(
+            wanted.patterns, here: Set(OutputFolder.all(in: paths).map(\.workload) + running),
+            shared: Set(view.shared.map(\.description)),
+            applied: workloadsOfFile)
+        var selection: LogSelection = wanted
+        selection.patterns = names.patterns
+        if !names.isHere || hosts.host != nil {
+            view.choose(for: view.shared.filter { selection.matches($0.description) }.sorted())
+        }
+        let printer = OutputPrinter(
+            form, isTerminal: isTerminal, namesWorkloads: namesWorkloads ?? names.isGroup)
+        let logs = try DomainLogs(selection, view, printer)
+        var managed = ManagedWatch(
+            selection, paths, isActive: selection.follows && (names.isGroup || !view.hosts.isEmpty))
+        guard !logs.origins.isEmpty || managed.goesOn() else {
+            try output([], logs.view.warning)
+            throw missing(logs.view, isGroup: names.isGroup)
+        }
+        try logs.write(to: output) { managed.goesOn() }
+        return logs.view.exitCode
+    }
+
+    private func missing(_ view: DomainView, isGroup: Bool) -> Complaint {
+        let name = wanted.patterns.joined(separator: " ")
+        let program: String? = wanted.program
+        if let workload = view.workloads(called: name).first, program == nil {
+            return Complaint("no host that was asked has a log of \(workload)", fix: "see mesh ps")
+        }
+        guard !isGroup else {
+            return Complaint(
+                "there is no log of \(name.isEmpty ? "any workload" : name)", fix: "mesh ps shows the names")
+        }
+        do {
+            let programs = Set(
+                try LogsReport.folders(of: InstanceName(name).workload, in: view.paths).compactMap(\.program)
+            ).sorted()
+            guard let program else {
+                return Complaint("there is no log of \"\(name)\"", fix: "mesh ps shows the instances")
+            }
+            return Complaint(
+                "\(name) has no log of a program \"\(program)\"",
+                fix: programs.isEmpty
+                    ? "leave --program out" : "use one of: \(programs.joined(separator: ", "))")
+        } catch { return error }
+    }
+
+    /// The folders of the one workload that is meant.
+    package static func folders(of name: String, in paths: MeshPaths) throws(Complaint) -> [OutputFolder] {
+        let all = OutputFolder.all(in: paths)
+        let found = all.filter { $0.workload == name || $0.workload.hasSuffix("/" + name) }
+        let workloads = Set(found.map(\.workload)).sorted()
+        guard workloads.count <= 1 else {
+            throw Complaint(
+                "\"\(name)\" means several workloads", fix: "use one of: \(workloads.joined(separator: ", "))"
+            )
+        }
+        guard found.isEmpty else { return found }
+        let instances = (try? Instance.all(in: paths)) ?? []
+        if instances.contains(where: { $0.isCalled(name) }) {
+            throw Complaint(
+                "\(name) keeps no log: its output goes to where it was started",
+                fix: "start it without a terminal and with --log 10mb, or log: 10mb in its file")
+        }
+        let near = Spelling.nearest(
+            to: name, among: all.map { $0.workload.split(separator: "/").last.map(String.init) ?? "" })
+        throw Complaint(
+            "there is no log of \"\(name)\"",
+            fix: near.map { "did you mean \($0)?" }
+                ?? "a workload without a terminal keeps one with --log 10mb, or log: 10mb in its file")
+    }
+}

@@ -1,0 +1,56 @@
+// Recent refusals on all hosts, for `mesh why` and the page.
+
+import HostClient
+import HostSupport
+import Identity
+import Workloads
+
+package struct WhyReport {
+    package var view: DomainView
+    private let workload: String?
+    private let placed: PlacedReasons?
+    private let reports: [(host: String?, report: JSON)]
+
+    /// Asks the hosts.
+    package init(about workload: String?, hosts: HostSelection, _ paths: MeshPaths) throws {
+        self.workload = workload
+        placed = try workload.flatMap { try PlacedReasons($0, paths) }
+        view = try DomainView(hosts, paths, about: workload) {
+            HostReports(paths: paths).knows(workload ?? "")
+        }
+        reports = try view.gather(HostQuery(kind: .refusals, name: workload))
+    }
+
+    package var knowsWorkload: Bool { placed != nil || reports.contains { $0.report["known"].bool == true } }
+
+    package func answer(last: Int, isJSON: Bool) throws -> Answer {
+        let paths: MeshPaths = view.paths
+        let refusals = reports.flatMap { host, report in
+            report["refusals"].list.map { ToldRefusal($0, of: host) }
+        }
+        let instances = try Instance.all(in: paths)
+        let told = RefusalList.toldOnce(refusals).prefix(last).map { refusal in
+            guard let callee = refusal.name("dst") else { return refusal }
+            var refusal = refusal
+            refusal.callee =
+                instances.first { $0.workload == callee.description }?.configuration
+                ?? (view.shared.contains(callee)
+                    ? StoredOrders.spec(of: callee, in: paths)?.readConfiguration() : nil)
+            return refusal
+        }
+        if isJSON {
+            var members =
+                [JSON.Member(key: "refusals", value: .list(told.map(\.json)))] + (placed?.members ?? [])
+            let troubles = reports.flatMap { host, report in report["states"].list.map { $0.from(host) } }
+            if !troubles.isEmpty { members.append(.init(key: "states", value: .list(troubles))) }
+            return view.completing(Answer(text: "\(JSON.object(members))\n"))
+        }
+        let states = Table.visibleLines(reports.compactMap { $0.report["text"].text }.joined())
+        let none = Table.visible("No refusal\(workload.map { " of \($0)" } ?? "") is on record.") + "\n"
+        let now = WallClock.now()
+        return view.completing(
+            Answer(
+                text: (placed?.text ?? "") + states
+                    + (told.isEmpty ? none : told.map { $0.text(at: now) }.joined())))
+    }
+}
