@@ -31,7 +31,7 @@ struct KeyspaceMutationTests {
         var replayed = Keyspace(seed: 1)
         replayed.apply(try Mutation.all(from: &reader))
         #expect(String(decoding: replayed.digest(), as: UTF8.self) == state.digest)
-        let whole = GroupChanges.image(of: replayed, at: WallTime(milliseconds: 5))
+        let whole = GroupChanges.snapshot(of: replayed, at: WallTime(milliseconds: 5))
         var imaged = Keyspace(seed: 2)
         imaged.apply(try GroupChanges(encoded: whole).mutations)
         #expect(imaged.digest() == replayed.digest())
