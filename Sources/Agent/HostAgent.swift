@@ -6,7 +6,6 @@
 //   It listens as `mesh/agent-HOST`, and compares the orders with this host's volumes every two seconds. Each connection
 //   and each job has a process of its own, so that a slow disk or host holds up nothing else. All state is on the disk.
 
-import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
@@ -60,15 +59,13 @@ final class HostAgent {
     private func serve() throws {
         var looksAt = 0
         while true {
-            var polled = descriptors.map {
-                pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
-            }
-            poll(&polled, 2, Int32(clamping: max(0, looksAt - monotonicMilliseconds())))
-            guard polled[1].revents == 0 else {
+            var polled = descriptors.map(Poll.Source.input)
+            Poll.wait(for: &polled, milliseconds: max(0, looksAt - monotonicMilliseconds()))
+            guard !polled[1].isReady else {
                 throw Complaint("mesh/agent-\(host) has ended", fix: "it is started again")
             }
             reap()
-            if polled[0].revents != 0 { accept() }
+            if polled[0].isReady { accept() }
             guard monotonicMilliseconds() >= looksAt else { continue }
             looksAt = monotonicMilliseconds() + HostAgent.lookMilliseconds
             _ = socket?.launch.news()
@@ -82,10 +79,8 @@ final class HostAgent {
     // MARK: Processes
 
     private func accept() {
-        let connection = Glibc.accept(descriptors[0], nil, nil)
-        guard connection >= 0 else { return }
+        guard let connection = Socket.acceptBlocking(from: descriptors[0]) else { return }
         defer { close(connection) }
-        _ = fcntl(connection, F_SETFD, FD_CLOEXEC)
         guard connections.count < HostAgent.connectionsMaximum else { return }
         if let child = fork("a call of another host", { try VolumeRequests.serve(connection, paths) }) {
             connections.insert(child)

@@ -6,15 +6,15 @@
 //   The sidecar has decided who may call; the program sees nothing of mesh's folders but the one that it serves, and can't
 //   change that.
 
-import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
+import Primitives
+import SystemIO
 
 package enum BlobServer {
     package static func run(_ folder: String) -> Never {
-        let listener = Sockets.listen(on: ImageHost.port)
-        guard listener >= 0 else {
+        guard let (listener, _) = Socket.listening(onPort: ImageHost.port) else {
             StandardError.write("port \(ImageHost.port) can't be served: \(errorText(errno))\n")
             exit(1)
         }
@@ -24,11 +24,10 @@ package enum BlobServer {
     // MARK: One connection
 
     static func answer(_ connection: Int32, _ folder: String) {
-        var patience = timeval(tv_sec: 30, tv_usec: 0)
-        for option in [SO_RCVTIMEO, SO_SNDTIMEO] {
-            setsockopt(connection, SOL_SOCKET, option, &patience, socklen_t(MemoryLayout<timeval>.size))
+        Socket.setTimeouts(milliseconds: 30_000, on: connection)
+        guard let head = HTTPMessageHead.read(from: connection, atMost: BlobRequest.bytesMaximum) else {
+            return
         }
-        guard let head = HTTPHead.read(connection, atMost: BlobRequest.bytesMaximum) else { return }
         do throws(BlobRequest.Refusal) {
             let request = try BlobRequest(parsing: head.lines)
             let file = open("\(folder)/\(request.hash)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
@@ -38,20 +37,20 @@ package enum BlobServer {
             else { throw .unknown }
             send(connection, request, file, Int(status.st_size))
         } catch {
-            _ = writeAll(connection, Array("HTTP/1.1 \(error.rawValue)\r\nContent-Length: 0\r\n\r\n".utf8))
+            _ = writeAll(
+                connection, HTTPMessageHead.encodeResponse(error.rawValue, fields: ["Content-Length: 0"]))
         }
     }
 
     private static func send(_ connection: Int32, _ request: BlobRequest, _ file: Int32, _ size: Int) {
         let start = Int(request.start)
-        let status =
-            start > 0
-            ? "206 Partial Content\r\nContent-Range: bytes \(start)-\(max(start, size - 1))/\(size)"
-            : "200 OK"
-        let head =
-            "HTTP/1.1 \(status)\r\nContent-Type: application/octet-stream\r\nContent-Length: \(size - start)\r\n"
-            + "Connection: close\r\n\r\n"
-        guard writeAll(connection, Array(head.utf8)), !request.isHead else { return }
+        let range = start > 0 ? ["Content-Range: bytes \(start)-\(max(start, size - 1))/\(size)"] : []
+        let fields = [
+            "Content-Type: application/octet-stream", "Content-Length: \(size - start)", "Connection: close",
+        ]
+        let head = HTTPMessageHead.encodeResponse(
+            start > 0 ? "206 Partial Content" : "200 OK", fields: range + fields)
+        guard writeAll(connection, head), !request.isHead else { return }
         var offset = off_t(start)
         while offset < size {
             let count = sendfile(connection, file, &offset, size - Int(offset))

@@ -8,7 +8,6 @@
 //   kept once that is right. They come through a relay behind a sidecar (`mesh forward` has the same), by a socket that only
 //   this user can open. A piece that broke off goes on where it ended, at whichever host.
 
-import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
@@ -124,19 +123,10 @@ package struct HostCall {
         unlink(path)
     }
 
-    private static func socket() -> Int32 {
-        Glibc.socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-    }
-
     private static func listen(_ path: String) throws(Complaint) -> Int32 {
-        let listener = socket()
         unlink(path)
-        guard listener >= 0, SocketPath.bind(listener, to: path) == 0,
-            Glibc.listen(listener, 8) == 0,
-            fcntl(listener, F_SETFL, O_NONBLOCK) == 0
-        else {
+        guard let listener = Socket.listening(at: path, backlog: 8, isBlocking: false) else {
             let code = errno
-            close(listener)
             throw Complaint("\(path) can't be made: \(errorText(code))", fix: "see mesh check")
         }
         return listener
@@ -168,19 +158,19 @@ package struct HostCall {
     }
 
     /// The host's server may have just begun, and not listen yet. A registry, which is asked next, may have no such image.
-    private func ask(_ request: BlobRequest) throws(Complaint) -> (connection: Int32, head: HTTPHead) {
+    private func ask(_ request: BlobRequest) throws(Complaint) -> (
+        connection: Int32, head: HTTPMessageHead.Parts
+    ) {
         let deadline = monotonicMilliseconds() + 10_000
         repeat {
-            let connection = HostCall.socket()
-            var patience = timeval(tv_sec: 30, tv_usec: 0)
-            setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
-            if connection >= 0, connectUnix(connection, to: path),
-                send(connection, request.head, request.head.count, Int32(MSG_NOSIGNAL)) == request.head.count,
-                let head = HTTPHead.read(connection, atMost: BlobRequest.bytesMaximum)
-            {
-                return (connection, head)
+            if let connection = Socket.connected(to: path, isBlocking: true) {
+                Socket.setReceiveTimeout(milliseconds: 30_000, on: connection)
+                let call = HTTPClient.call(request.head, on: connection, milliseconds: 30_000) {
+                    $0.count > BlobRequest.bytesMaximum || HTTPMessageHead.split($0) != nil
+                }
+                if let head = HTTPMessageHead.split(call.received) { return (connection, head) }
+                close(connection)
             }
-            close(connection)
             usleep(250_000)
         } while monotonicMilliseconds() < deadline
         throw Complaint("it doesn't answer", fix: "see mesh ps --wide")

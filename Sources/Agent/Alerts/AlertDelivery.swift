@@ -64,20 +64,14 @@ package enum AlertDelivery {
     }
 
     private static func isReached(_ receiver: AlertReceiver) -> Bool {
-        var (hints, found): (addrinfo, UnsafeMutablePointer<addrinfo>?) = (addrinfo(), nil)
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        guard let (host, port) = receiver.endpoint, getaddrinfo(host, "\(port)", &hints, &found) == 0,
-            let found
-        else {
-            return false
-        }
-        defer { freeaddrinfo(found) }
-        return sequence(first: found.pointee, next: { $0.ai_next?.pointee }).contains { address in
-            let descriptor = socket(address.ai_family, address.ai_socktype, 0)
-            defer { close(descriptor) }
-            var patience = timeval(tv_sec: connectSeconds, tv_usec: 0)
-            setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
-            return connect(descriptor, address.ai_addr, address.ai_addrlen) == 0
+        guard let (host, port) = receiver.endpoint, let found = try? ResolvedAddress.all(of: host, port: port)
+        else { return false }
+        return found.contains { address in
+            let socket = Socket.connected(to: address, isBlocking: true) {
+                Socket.setSendTimeout(milliseconds: connectSeconds * 1_000, on: $0)
+            }
+            if let socket { close(socket) }
+            return socket != nil
         }
     }
 }

@@ -31,10 +31,7 @@ struct DockerStats {
         launcher = container.host == nil && container.run > 0 ? mesh_pidfd_open(pid_t(container.run)) : -1
     }
 
-    private var hasEnded: Bool {
-        var polled = pollfd(fd: launcher, events: Int16(POLLIN), revents: 0)
-        return poll(&polled, 1, 0) > 0
-    }
+    private var hasEnded: Bool { Poll.hasInput(launcher) }
 
     /// - Parameter age: how many milliseconds old a reading of another host may be.
     private func read(within age: Int) -> Reading {

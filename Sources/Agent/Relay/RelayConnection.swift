@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 /// One side of a connection.
 struct RelaySide {
@@ -55,10 +56,7 @@ final class RelayConnection {
     /// - Parameter scratch: for what is on its way; its content is nobody's afterwards.
     func proceed(_ socket: Int32, _ events: UInt32, _ scratch: UnsafeMutableRawBufferPointer) -> State {
         guard isConnected else {
-            var code: Int32 = 0
-            var size = socklen_t(MemoryLayout<Int32>.size)
-            getsockopt(callee.socket, SOL_SOCKET, SO_ERROR, &code, &size)
-            isConnected = code == 0
+            isConnected = Socket.failure(of: callee.socket) == 0
             return isConnected ? .goesOn : .failed
         }
         let isClient = socket == client.socket
@@ -112,11 +110,7 @@ final class RelayConnection {
 
     func close(isReset: Bool) {
         for socket in [client.socket, callee.socket] {
-            var reset = linger(l_onoff: 1, l_linger: 0)
-            if isReset {
-                setsockopt(socket, SOL_SOCKET, SO_LINGER, &reset, socklen_t(MemoryLayout<linger>.size))
-            }
-            Glibc.close(socket)
+            if isReset { Socket.abort(socket) } else { Glibc.close(socket) }
         }
     }
 }

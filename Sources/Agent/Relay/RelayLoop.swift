@@ -4,6 +4,7 @@
 import CLinuxShims
 import Glibc
 import HostSupport
+import SystemIO
 
 final class RelayLoop {
     /// Beside connections: streams, listeners, epoll.
@@ -16,7 +17,7 @@ final class RelayLoop {
     private let epoll = mesh_epoll_create()
     private let connectionsMaximum: Int
     /// Whom a listener's connections call.
-    private var callees: [Int32: sockaddr_in] = [:]
+    private var callees: [Int32: ResolvedAddress] = [:]
     /// By both of their sockets.
     private var connections: [Int32: RelayConnection] = [:]
     /// Those of this turn that are to be closed.
@@ -71,7 +72,7 @@ final class RelayLoop {
         guard size > 0 else { return false }
         guard count == 1 else { return true }
         let text = String(decoding: bytes[..<size], as: UTF8.self)
-        guard let callee = Sockets.resolve(text) else {
+        guard let callee = ResolvedAddress(service: text) else {
             StandardError.write("the name of \(text) doesn't resolve\n")
             exit(1)
         }
@@ -92,8 +93,7 @@ final class RelayLoop {
     private func accept(_ listener: Int32) {
         for _ in 0..<RelayLoop.acceptsMaximum {
             guard connections.count / 2 < connectionsMaximum else { return listen(false) }
-            let client = Glibc.accept(listener, nil, nil)
-            guard client >= 0 else {
+            guard let (client, _) = Socket.accept(from: listener) else {
                 if [EMFILE, ENFILE, ENOBUFS, ENOMEM].contains(errno) { listen(false) }
                 return
             }
@@ -107,17 +107,12 @@ final class RelayLoop {
     // MARK: Connections
 
     private func dial(for client: Int32, from listener: Int32) -> Bool {
-        let callee = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-        guard callee >= 0, var address = callees[listener] else { return false }
-        for socket in [client, callee] { _ = fcntl(socket, F_SETFL, O_NONBLOCK) }
-        var on: Int32 = 1
-        setsockopt(callee, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
+        guard let address = callees[listener],
+            let callee = Socket.make(address.socketFamily, isBlocking: false)
+        else { return false }
+        Socket.set(.noDelay, on: callee)
         // A failure is seen like one that comes later.
-        _ = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                connect(callee, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-            }
-        }
+        _ = Socket.connect(callee, to: address)
         let connection = RelayConnection(client: client, callee: callee)
         (connections[client], connections[callee]) = (connection, connection)
         connection.watch(epoll)

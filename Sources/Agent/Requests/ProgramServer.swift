@@ -101,8 +101,7 @@ final class ProgramServer {
             while try !step(ending) { try server.checkKey() }
         } catch {
             kill(process, SIGHUP)
-            var polled = pollfd(fd: ending, events: Int16(POLLIN), revents: 0)
-            if poll(&polled, 1, 5_000) == 0 { kill(process, SIGKILL) }
+            if Poll.wait(for: .input(ending), milliseconds: 5_000) == .timedOut { kill(process, SIGKILL) }
             throw error
         }
         let status = ChildProcess.wait(for: process)
@@ -116,15 +115,14 @@ final class ProgramServer {
 
     /// - Returns: whether the program has ended.
     private func step(_ ending: Int32) throws -> Bool {
-        var polled = ([ending, server.link.stream.descriptor] + outputs.map(\.descriptor)).map {
-            pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
-        }
-        polled.append(pollfd(fd: waiting.isEmpty ? -1 : input, events: Int16(POLLOUT), revents: 0))
-        poll(&polled, nfds_t(polled.count), 1_000)
-        if polled[1].revents != 0 { try take(try server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) }
+        var polled = ([ending, server.link.stream.descriptor] + outputs.map(\.descriptor)).map(
+            Poll.Source.input)
+        polled.append(Poll.Source.output(waiting.isEmpty ? -1 : input))
+        Poll.wait(for: &polled, milliseconds: 1_000)
+        if polled[1].isReady { try take(try server.link.receive(atMost: 2 * ProgramFrame.inputBytes)) }
         try feed()
-        for index in outputs.indices where polled[2 + index].revents != 0 { try pass(index) }
-        return polled[0].revents != 0
+        for index in outputs.indices where polled[2 + index].isReady { try pass(index) }
+        return polled[0].isReady
     }
 
     private func take(_ message: [UInt8]) throws {

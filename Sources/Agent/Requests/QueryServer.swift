@@ -4,6 +4,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Inspection
+import SystemIO
 import Workloads
 
 final class QueryServer {
@@ -67,7 +68,6 @@ final class QueryServer {
 
     /// Ends the process where the caller has hung up.
     func pause(milliseconds: Int) throws {
-        var polled = pollfd(fd: link.stream.descriptor, events: Int16(POLLIN), revents: 0)
-        if poll(&polled, 1, Int32(clamping: milliseconds)) > 0 { _exit(0) }
+        if Poll.wait(for: .input(link.stream.descriptor), milliseconds: milliseconds) == .ready { _exit(0) }
     }
 }

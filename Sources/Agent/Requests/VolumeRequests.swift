@@ -7,6 +7,7 @@ import HostSupport
 import Placement
 import Primitives
 import Sites
+import SystemIO
 import Volumes
 import Workloads
 

@@ -13,6 +13,7 @@ import Glibc
 import HostClient
 import HostSupport
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 package final class HostUpgrade {
@@ -220,8 +221,7 @@ package final class HostUpgrade {
         let pidfd = mesh_pidfd_open(process)
         defer { if pidfd >= 0 { close(pidfd) } }
         kill(process, SIGTERM)
-        var polled = pollfd(fd: pidfd, events: Int16(POLLIN), revents: 0)
-        guard pidfd < 0 || poll(&polled, 1, 30_000) == 1 else {
+        guard pidfd < 0 || Poll.wait(for: .input(pidfd), milliseconds: 30_000) == .ready else {
             throw Complaint("\(file.rawValue) doesn't end", fix: "look at process \(process)")
         }
         try start(file)

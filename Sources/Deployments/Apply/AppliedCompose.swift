@@ -6,6 +6,7 @@ import HostClient
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 package struct AppliedCompose {
@@ -183,20 +184,10 @@ final class ComposePorts {
 
     /// The port that could be taken just now; nil where somebody has it.
     private static func bound(_ port: UInt16, _ wanted: Publication) -> UInt16? {
-        let type = wanted.port.protocol == .udp ? SOCK_DGRAM : SOCK_STREAM
-        let descriptor = socket(AF_INET, Int32(type.rawValue | SOCK_CLOEXEC.rawValue), 0)
-        guard descriptor >= 0 else { return nil }
-        defer { close(descriptor) }
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_port = port.bigEndian
-        address.sin_addr.s_addr = (wanted.address?.v4 ?? 0).bigEndian
-        var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-        let isBound = withUnsafeMutablePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(descriptor, $0, length) == 0 && getsockname(descriptor, $0, &length) == 0
-            }
-        }
-        return isBound ? UInt16(bigEndian: address.sin_port) : nil
+        let kind: Socket.Kind = wanted.port.protocol == .udp ? .datagrams : .stream
+        let endpoint = Endpoint(IPAddress(v4: wanted.address?.v4 ?? 0), port)
+        guard let socket = Socket.bound(to: endpoint, kind, isBlocking: true) else { return nil }
+        defer { close(socket) }
+        return Socket.localEndpoint(of: socket)?.port
     }
 }

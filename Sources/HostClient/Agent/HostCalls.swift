@@ -22,7 +22,7 @@ package final class HostCalls {
 
     private struct Call {
         let process: pid_t?
-        let stream: FrameStream
+        let stream: FramedStream
         var heardAt = monotonicMilliseconds()
         var isConnected = false
     }
@@ -50,7 +50,7 @@ package final class HostCalls {
     package var open: [String] { Array(calls.keys) }
 
     package func start(_ query: HostQuery, at host: String) {
-        guard let (own, theirs) = try? FrameStream.pair() else { return }
+        guard let (own, theirs) = try? FramedStream.pair() else { return }
         let process: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) { relay(query, host, to: theirs) }
         close(theirs.descriptor)
         calls[host] = Call(process: process, stream: own)
@@ -66,11 +66,11 @@ package final class HostCalls {
     /// At most one of each host. A call ends with `done` or `failed`.
     package func events(of hosts: [String], milliseconds: Int32 = 100) -> [(host: String, event: Event)] {
         let hosts = hosts.filter { calls[$0] != nil }
-        var polled = hosts.map { pollfd(fd: calls[$0]!.stream.descriptor, events: Int16(POLLIN), revents: 0) }
-        poll(&polled, nfds_t(polled.count), milliseconds)
+        var polled = hosts.map { Poll.Source.input(calls[$0]!.stream.descriptor) }
+        Poll.wait(for: &polled, milliseconds: Int(milliseconds))
         _ = socket.launch.news()
         return zip(hosts, polled).compactMap { host, polled in
-            guard let event = polled.revents == 0 ? silence(of: host) : receive(from: host) else {
+            guard let event = polled.isReady ? receive(from: host) : silence(of: host) else {
                 return nil
             }
             if case .bytes = event {} else { end(host) }
@@ -118,7 +118,7 @@ package final class HostCalls {
     }
 
     /// The child process.
-    private func relay(_ query: HostQuery, _ host: String, to parent: FrameStream) -> Never {
+    private func relay(_ query: HostQuery, _ host: String, to parent: FramedStream) -> Never {
         do {
             let connection = try socket.dial(host, milliseconds: HostCalls.timeoutMilliseconds, insists: true)
             let link = try HostLink(connection, to: host, paths)

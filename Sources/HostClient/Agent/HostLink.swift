@@ -12,6 +12,7 @@ import Identity
 import Placement
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 /// The other end of a link, as its certificates describe it.
@@ -55,7 +56,7 @@ package final class HostLink {
     package static let workSeconds = 3_600
     package static let silenceSeconds = 20
 
-    package private(set) var stream: FrameStream
+    package private(set) var stream: FramedStream
     package private(set) var peer: HostPeer!
     private var transport: NoiseTransport
     private var socket: HostSocket?
@@ -81,9 +82,8 @@ package final class HostLink {
     package init(_ descriptor: Int32, isCaller: Bool, _ paths: MeshPaths) throws {
         self.isCaller = isCaller
         _ = prepareBulkCipher()
-        var on: Int32 = 1
-        setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
-        stream = FrameStream(descriptor: descriptor)
+        Socket.set(.noDelay, on: descriptor)
+        stream = FramedStream(descriptor: descriptor)
         stream.setTimeout(seconds: HostLink.silenceSeconds)
         var state = HandshakeState(
             pattern: HostLink.pattern, initiator: isCaller, prologue: Array("mesh/1 volumes".utf8), s: nil,

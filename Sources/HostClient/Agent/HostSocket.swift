@@ -41,7 +41,7 @@ package final class HostSocket {
     ///
     /// - Parameter insists: tries again until the time is over, for a host that is just beginning to listen.
     package func dial(_ host: String, milliseconds: Int = 20_000, insists: Bool = false) throws -> Int32 {
-        let (own, theirs) = try FrameStream.pair()
+        let (own, theirs) = try FramedStream.pair()
         defer { close(own.descriptor) }
         let request = [insists ? 1 : 0] + Array(host.utf8)
         mesh_send(launch.channel, request, request.count, [theirs.descriptor], 1)
@@ -50,9 +50,8 @@ package final class HostSocket {
     }
 
     private static func receive(from channel: Int32, milliseconds: Int) throws(Complaint) -> Int32 {
-        var polled = pollfd(fd: channel, events: Int16(POLLIN), revents: 0)
         var (byte, socket, count, sender) = (UInt8(0), Int32(-1), 0, pid_t(0))
-        guard poll(&polled, 1, Int32(clamping: milliseconds)) == 1,
+        guard Poll.wait(for: .input(channel), milliseconds: milliseconds) == .ready,
             mesh_receive(channel, &byte, 1, &socket, 1, &count, &sender) == 1, count == 1
         else { throw .silence }
         return socket
@@ -82,7 +81,7 @@ package final class HostSocket {
     /// The workload's program.
     package static func run(isCaller: Bool) -> Never {
         mesh_send(STDIN_FILENO, [1] as [UInt8], 1, nil, 0)
-        if !isCaller { hand(Sockets.listen(on: port), to: STDIN_FILENO) }
+        if !isCaller { hand(Socket.listening(onPort: port)?.socket, to: STDIN_FILENO) }
         signal(SIGCHLD, SIG_IGN)
         var request = [UInt8](repeating: 0, count: 128)
         var (reply, count, sender) = (Int32(-1), 0, pid_t(0))
@@ -92,8 +91,10 @@ package final class HostSocket {
             guard count == 1 else { continue }
             ChildProcess.fork(parentDeathSignal: SIGKILL) {
                 let callee = "\(prefix)\(String(decoding: request[1..<size], as: UTF8.self)).mesh:\(port)"
-                var (socket, polled) = (dial(callee), pollfd(fd: reply, events: Int16(POLLIN), revents: 0))
-                while socket < 0, request[0] == 1, poll(&polled, 1, 100) == 0 { socket = dial(callee) }
+                var socket = dial(callee)
+                while socket == nil, request[0] == 1,
+                    Poll.wait(for: .input(reply), milliseconds: 100) == .timedOut
+                { socket = dial(callee) }
                 hand(socket, to: reply)
                 return 0
             }
@@ -102,21 +103,13 @@ package final class HostSocket {
         exit(0)
     }
 
-    private static func hand(_ socket: Int32, to channel: Int32) {
-        guard socket >= 0, mesh_send(channel, [1] as [UInt8], 1, [socket], 1) == 1 else { _exit(1) }
+    private static func hand(_ socket: Int32?, to channel: Int32) {
+        guard let socket, mesh_send(channel, [1] as [UInt8], 1, [socket], 1) == 1 else { _exit(1) }
         close(socket)
     }
 
-    private static func dial(_ callee: String) -> Int32 {
-        guard var address = Sockets.resolve(callee) else { return -1 }
-        let socket = Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-        let result = withUnsafePointer(to: &address) {
-            $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                connect(socket, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-            }
-        }
-        if result != 0 { close(socket) }
-        return result == 0 ? socket : -1
+    private static func dial(_ callee: String) -> Int32? {
+        ResolvedAddress(service: callee).flatMap { Socket.connected(to: $0, isBlocking: true) }
     }
 }
 

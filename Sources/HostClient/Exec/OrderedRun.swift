@@ -60,16 +60,14 @@ package struct OrderedRun {
         terminal?.begin()
         defer { terminal?.end() }
         while true {
-            var polled = [signals, socket.descriptor].map {
-                pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
-            }
+            var polled = [signals, socket.descriptor].map(Poll.Source.input)
             polled += outputs.map(\.reading)
             if let input { polled += [input.reading, input.writing] }
-            poll(&polled, nfds_t(polled.count), -1)
-            if polled[0].revents != 0 { passSignals() }
-            for index in outputs.indices where polled[2 + index].revents != 0 { outputs[index].pass() }
-            if polled[(2 + outputs.count)...].contains(where: { $0.revents != 0 }) { input?.pass() }
-            if polled[1].revents != 0, let end = try takeReport() {
+            Poll.wait(for: &polled)
+            if polled[0].isReady { passSignals() }
+            for index in outputs.indices where polled[2 + index].isReady { outputs[index].pass() }
+            if polled[(2 + outputs.count)...].contains(where: { $0.isReady }) { input?.pass() }
+            if polled[1].isReady, let end = try takeReport() {
                 for index in outputs.indices { outputs[index].drain() }
                 return end
             }

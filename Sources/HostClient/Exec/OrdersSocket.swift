@@ -2,6 +2,7 @@
 
 import Glibc
 import HostSupport
+import SystemIO
 import Workloads
 
 package struct OrdersSocket {
@@ -17,11 +18,9 @@ package struct OrdersSocket {
         for folder in Instance.folders(in: paths) {
             let instance = Instance(folder: folder, status: .failure(.gone), paths: paths)
             guard instance.isCalled(name) else { continue }
-            let socket = socket(AF_UNIX, Int32(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue), 0)
-            if connectUnix(socket, to: folder + "/" + MeshPaths.ordersSocketName) {
+            let path = folder + "/" + MeshPaths.ordersSocketName
+            if let socket = Socket.connected(to: path, .packets, isBlocking: true) {
                 found.append((instance, socket))
-            } else {
-                close(socket)
             }
         }
         func rank(_ instance: Instance) -> (UInt32, UInt64) {

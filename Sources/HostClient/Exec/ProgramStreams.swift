@@ -3,6 +3,7 @@
 import CLinuxShims
 import Glibc
 import HostSupport
+import SystemIO
 
 package struct ProgramStreams {
     /// The program's, in their order.
@@ -97,13 +98,13 @@ struct StreamRelay {
         self.endsSink = endsSink
     }
 
-    /// For poll(2): whether there is something to read, while nothing waits.
-    var reading: pollfd {
-        pollfd(fd: hasEnded || !waiting.isEmpty ? -1 : source, events: Int16(POLLIN), revents: 0)
+    /// Whether there is something to read, while nothing waits.
+    var reading: Poll.Source {
+        .input(hasEnded || !waiting.isEmpty ? -1 : source)
     }
 
     /// Whether the sink takes what waits.
-    var writing: pollfd { pollfd(fd: waiting.isEmpty ? -1 : sink, events: Int16(POLLOUT), revents: 0) }
+    var writing: Poll.Source { .output(waiting.isEmpty ? -1 : sink) }
 
     mutating func pass() {
         if waiting.isEmpty, !read() { return }

@@ -40,22 +40,20 @@ package struct ForwardLaunch {
     {
         self.lines = lines
         let words = ["\(ProgramSearch.ownFolder)/mesh-launch"] + options
-        var ends: [Int32] = [-1, -1]
         var pipe: [Int32] = [-1, -1]
-        let type = Int32(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue)
-        guard socketpair(AF_UNIX, type, 0, &ends) == 0, mesh_pipe(&pipe) == 0 else {
+        guard let ends = Socket.pair(.packets, isBlocking: true), mesh_pipe(&pipe) == 0 else {
             throw Complaint(
                 "no channel can be made: \(errorText(errno))", fix: "raise the limit of descriptors")
         }
         // The launcher waits where this end is full.
         _ = fcntl(pipe[1], F_SETFL, 0)
         defer {
-            close(ends[1])
+            close(ends.1)
             close(pipe[1])
         }
-        (channel, complaints) = (ends[0], pipe[0])
+        (channel, complaints) = (ends.0, pipe[0])
         _ = fcntl(channel, F_SETFL, O_NONBLOCK)
-        process = try ForwardLaunch.spawn(words, input: ends[1], output: pipe[1], paths)
+        process = try ForwardLaunch.spawn(words, input: ends.1, output: pipe[1], paths)
     }
 
     private static func spawn(
@@ -83,13 +81,10 @@ package struct ForwardLaunch {
         var buffer = [UInt8](repeating: 0, count: 64)
         var said = ""
         while true {
-            var polled = [
-                pollfd(fd: channel, events: Int16(POLLIN), revents: 0),
-                pollfd(fd: complaints, events: Int16(POLLIN), revents: 0),
-            ]
-            poll(&polled, 2, -1)
-            if polled[1].revents != 0 { said += news() }
-            guard polled[0].revents != 0 else { continue }
+            var polled = [channel, complaints].map(Poll.Source.input)
+            Poll.wait(for: &polled)
+            if polled[1].isReady { said += news() }
+            guard polled[0].isReady else { continue }
             if recv(channel, &buffer, buffer.count, 0) > 0 { return }
             // Its end is closed before the last words are read.
             _ = ended(within: 5_000)

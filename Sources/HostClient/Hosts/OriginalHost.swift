@@ -1,7 +1,6 @@
 // Whether the host of a backup still runs: its node is called at its last addresses, and shows its certificate in the
 // second message of the handshake. The third is never sent, so that no node takes the caller for that host.
 
-import CLinuxShims
 import Glibc
 import HostSupport
 import Identity
@@ -42,24 +41,19 @@ package enum OriginalHost {
     private static func answers(at endpoint: Endpoint, _ credential: Credential, _ ephemeral: X25519KeyPair)
         -> Bool
     {
-        let socket = socket(
-            endpoint.address.isIPv4 ? AF_INET : AF_INET6, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue),
-            0)
-        guard socket >= 0 else { return false }
-        defer { close(socket) }
-        for (option, seconds) in [(SO_SNDTIMEO, 3), (SO_RCVTIMEO, 10)] {
-            var patience = timeval(tv_sec: seconds, tv_usec: 0)
-            setsockopt(socket, SOL_SOCKET, option, &patience, socklen_t(MemoryLayout<timeval>.size))
+        let socket = Socket.connected(to: endpoint, isBlocking: true) {
+            Socket.setSendTimeout(milliseconds: 3_000, on: $0)
+            Socket.setReceiveTimeout(milliseconds: 10_000, on: $0)
         }
+        guard let socket else { return false }
+        defer { close(socket) }
         let now = Now(monotonic: MonotonicTime(nanoseconds: 0), wall: WallTime.current())
-        guard SocketName(endpoint).with({ connect(socket, $0, $1) }) == 0,
-            var session = try? NodeSession(dialling: credential, makeEphemeral: { ephemeral }, at: now)
+        guard var session = try? NodeSession(dialling: credential, makeEphemeral: { ephemeral }, at: now)
         else { return false }
-        let flight = session.takeOutput()
-        _ = send(socket, flight, flight.count, Int32(MSG_NOSIGNAL))
-        let length = Sockets.read(socket, 2)
+        _ = Socket.send(session.takeOutput(), to: socket)
+        let length = FileBytes.read(socket, upTo: 2) ?? []
         guard length.count == 2 else { return false }
-        let message = Sockets.read(socket, Int(length[0]) << 8 | Int(length[1]))
+        let message = FileBytes.read(socket, upTo: Int(length[0]) << 8 | Int(length[1])) ?? []
         do throws(SessionError) { _ = try session.receive(length + message, at: now) } catch {
             // A node of the domain, certified by a root that is newer than the backup: it may be the original.
             if case .untrusted = error { return true }

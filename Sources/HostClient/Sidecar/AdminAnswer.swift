@@ -1,6 +1,7 @@
 // HTTP/1.1 as an admin socket speaks it (RFC 9112): one request, one answer, then the connection ends.
 
 import HostSupport
+import Primitives
 
 package struct AdminQuestion: Sendable {
     var method = "GET"
@@ -14,15 +15,8 @@ package struct AdminQuestion: Sendable {
     }
 
     var encoded: [UInt8] {
-        Array(
-            """
-            \(method) \(path) HTTP/1.1\r
-            Host: mesh\r
-            Connection: close\r
-            Content-Length: \(body.count)\r
-            \r
-
-            """.utf8) + body
+        let fields = ["Host: mesh", "Connection: close", "Content-Length: \(body.count)"]
+        return HTTPMessageHead.encodeRequest(method, path, fields: fields) + body
     }
 }
 
@@ -47,32 +41,17 @@ package struct AdminAnswer: Hashable, Sendable {
     ///   - bytes: what has come so far.
     ///   - isEnd: whether the other side has closed.
     static func read(_ bytes: [UInt8], isEnd: Bool) -> Reading {
-        guard let head = end(ofHead: bytes) else {
+        guard let (lines, rest) = HTTPMessageHead.split(bytes) else {
             return isEnd || bytes.count > 65_536 ? .malformed : .incomplete
         }
-        let lines = String(decoding: bytes[..<head], as: UTF8.self).split(separator: "\r\n")
-        guard let first = lines.first, first.hasPrefix("HTTP/1."), first.utf8.count >= 12,
-            let status = Int(first.dropFirst(9).prefix(3)), (100..<600).contains(status)
-        else { return .malformed }
-        var length: Int?
-        var isChunked = false
-        for line in lines.dropFirst() {
-            let parts = line.split(separator: ":", maxSplits: 1)
-            guard parts.count == 2 else { return .malformed }
-            let value = parts[1].drop { $0 == " " }
-            switch parts[0].lowercased() {
-            case "content-length":
-                guard let count = Int(value), (0...bytesMaximum).contains(count) else { return .malformed }
-                length = count
-            case "transfer-encoding": isChunked = value.lowercased() == "chunked"
-            default: break
-            }
+        let head = HTTPMessageHead(parsing: lines)
+        guard let status = head.status, (100..<600).contains(status), !head.hasMalformedField else {
+            return .malformed
         }
-        return body(bytes[(head + 4)...], status: status, length: length, isChunked: isChunked, isEnd: isEnd)
-    }
-
-    private static func end(ofHead bytes: [UInt8]) -> Int? {
-        bytes.indices.first { bytes[$0...].starts(with: "\r\n\r\n".utf8) }
+        let length = head.fields["content-length"].map { Int($0) ?? -1 }
+        guard (0...bytesMaximum).contains(length ?? 0) else { return .malformed }
+        let isChunked = head.fields["transfer-encoding"]?.lowercased() == "chunked"
+        return body(rest, status: status, length: length, isChunked: isChunked, isEnd: isEnd)
     }
 
     private static func body(

@@ -1,5 +1,7 @@
 // The head of a request of HTTP/1. Pure.
 
+import Primitives
+
 package struct HTTPRequest: Equatable {
     /// A browser sends the cookies of all programs on loopback along.
     static let bytesMaximum = 64 << 10
@@ -15,22 +17,18 @@ package struct HTTPRequest: Equatable {
 
     /// - Parameter head: all lines before the empty one.
     init?(parsing head: [UInt8]) {
-        let lines = head.split { $0 == UInt8(ascii: "\r") || $0 == UInt8(ascii: "\n") }
-        let words = lines.first?.split(separator: UInt8(ascii: " ")) ?? []
-        guard words.count == 3, words[1].first == UInt8(ascii: "/"), words[2].starts(with: "HTTP/1.".utf8)
-        else { return nil }
-        method = String(decoding: words[0], as: UTF8.self)
-        let (place, parameters) = HTTPRequest.halves(words[1], at: "?")
+        let message = HTTPMessageHead(parsing: head)
+        guard let request = message.request, request.target.utf8.first == UInt8(ascii: "/") else {
+            return nil
+        }
+        method = request.method
+        headers = message.fields
+        let (place, parameters) = HTTPRequest.halves(ArraySlice(request.target.utf8), at: "?")
         path = place.split(separator: UInt8(ascii: "/")).map(HTTPRequest.decoded)
         for parameter in parameters.split(separator: UInt8(ascii: "&")) {
             let spaced = parameter.map { $0 == UInt8(ascii: "+") ? UInt8(ascii: " ") : $0 }
             let (name, value) = HTTPRequest.halves(spaced[...], at: "=")
             query[HTTPRequest.decoded(name)] = HTTPRequest.decoded(value)
-        }
-        for line in lines.dropFirst() {
-            let (name, value) = HTTPRequest.halves(line, at: ":")
-            headers[String(decoding: name, as: UTF8.self).lowercased()] = String(
-                decoding: value.drop { $0 == UInt8(ascii: " ") }, as: UTF8.self)
         }
     }
 

@@ -1,6 +1,8 @@
 // An answer of HTTP/1.1, after which the connection is closed: whole, or as a stream.
 
 import Glibc
+import Primitives
+import SystemIO
 
 package struct HTTPResponse: Equatable {
     package enum Status: String {
@@ -39,8 +41,8 @@ package struct HTTPResponse: Equatable {
 
     func head(isStream: Bool) -> [UInt8] {
         let length = isStream ? "Transfer-Encoding: chunked" : "Content-Length: \(body.count)"
-        let lines = ["HTTP/1.1 \(status.rawValue)", "Content-Type: \(type)", length, "Connection: close"]
-        return Array(((lines + headers).joined(separator: "\r\n") + "\r\n\r\n").utf8)
+        let fields = ["Content-Type: \(type)", length, "Connection: close"] + headers
+        return HTTPMessageHead.encodeResponse(status.rawValue, fields: fields)
     }
 }
 
@@ -63,12 +65,9 @@ package struct HTTPStream {
     package func end() { _ = writeAll(connection, Array("0\r\n\r\n".utf8)) }
 
     /// Waits until the time is over or a descriptor can be read; false as soon as the client has gone.
-    package func wait(milliseconds: Int32 = -1, for source: Int32 = -1) -> Bool {
-        var polled = [
-            pollfd(fd: connection, events: 0, revents: 0),
-            pollfd(fd: source, events: Int16(POLLIN), revents: 0),
-        ]
-        poll(&polled, 2, milliseconds)
-        return polled[0].revents == 0
+    package func wait(milliseconds: Int = -1, for source: Int32 = -1) -> Bool {
+        var polled = [Poll.Source(connection, events: 0), .input(source)]
+        Poll.wait(for: &polled, milliseconds: milliseconds)
+        return !polled[0].isReady
     }
 }

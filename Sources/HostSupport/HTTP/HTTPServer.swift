@@ -5,8 +5,8 @@
 //   Each connection has a process of its own, which answers one request and ends. So a slow client, a long stream or a crash
 //   holds up nobody else, and the memory of an answer is given back with it. These processes end with the server.
 
-import CLinuxShims
 import Glibc
+import Primitives
 import SystemIO
 
 package struct HTTPServer {
@@ -42,18 +42,16 @@ package struct HTTPServer {
         let limit = connectionsMaximum + (refusesWhenFull ? HTTPServer.refusalsMaximum : 0)
         var children = 0
         while true {
-            var polled = pollfd(fd: listener, events: Int16(POLLIN), revents: 0)
-            let count = poll(&polled, 1, children > 0 ? 1_000 : idleSeconds.map { Int32($0 * 1_000) } ?? -1)
-            if count == 0, children == 0 { exit(0) }
+            let timeout = children > 0 ? 1_000 : idleSeconds.map { $0 * 1_000 } ?? -1
+            let outcome = Poll.wait(for: .input(listener), milliseconds: timeout)
+            if outcome == .timedOut, children == 0 { exit(0) }
             // One that is over makes room; where all is taken, the next one waits for that.
             while children > 0, waitpid(-1, nil, children < limit ? WNOHANG : 0) > 0 { children -= 1 }
-            guard count > 0 else { continue }
-            let connection = accept(listener, nil, nil)
-            guard connection >= 0 else {
+            guard outcome == .ready else { continue }
+            guard let connection = Socket.acceptBlocking(from: listener) else {
                 if errno == EMFILE || errno == ENFILE { usleep(10_000) }
                 continue
             }
-            _ = fcntl(connection, F_SETFD, FD_CLOEXEC)
             let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGTERM) {
                 close(listener)
                 guard getppid() == server else { return 0 }
@@ -75,10 +73,9 @@ package struct HTTPServer {
         signal(SIGALRM, SIG_DFL)
         signal(SIGPIPE, SIG_IGN)
         alarm(timeoutSeconds)
-        let head = HTTPHead.read(connection, atMost: HTTPRequest.bytesMaximum)
+        let head = HTTPMessageHead.read(from: connection, atMost: HTTPRequest.bytesMaximum)
         alarm(0)
-        var patience = timeval(tv_sec: 30, tv_usec: 0)
-        setsockopt(connection, SOL_SOCKET, SO_SNDTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
+        Socket.setSendTimeout(milliseconds: 30_000, on: connection)
         let request = head.flatMap { HTTPRequest(parsing: $0.lines) }
         let response =
             request.map(respond) ?? .text(.badRequest, "this is not HTTP/1, or its head has more than 64 KiB")

@@ -2,6 +2,7 @@
 
 import Glibc
 import HostSupport
+import SystemIO
 import Workloads
 
 package struct MetricsServer {
@@ -19,24 +20,17 @@ package struct MetricsServer {
         } catch {
             throw Complaint(error.what, fix: error.fix, exitCode: 64)
         }
-        var hints = addrinfo()
-        hints.ai_flags = AI_NUMERICHOST | AI_PASSIVE
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        var list: UnsafeMutablePointer<addrinfo>?
-        guard getaddrinfo(host, String(port), &hints, &list) == 0, let found = list else {
+        guard let found = try? ResolvedAddress.all(of: host, port: port, isNumeric: true).first else {
             throw Complaint("\"\(host)\" is not an address", fix: fix, exitCode: 64)
         }
-        defer { freeaddrinfo(list) }
-        listener = socket(
-            found.pointee.ai_family, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-        var yes: Int32 = 1
-        setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &yes, socklen_t(MemoryLayout<Int32>.size))
-        guard bind(listener, found.pointee.ai_addr, found.pointee.ai_addrlen) == 0,
-            Glibc.listen(listener, 16) == 0, fcntl(listener, F_SETFL, O_NONBLOCK) == 0
-        else {
+        let socket = Socket.listening(at: found, backlog: 16, isBlocking: false) {
+            Socket.set(.reuseAddress, on: $0)
+        }
+        guard let socket else {
             throw Complaint(
                 "\(address) can't be listened on: \(errorText(errno))", fix: "choose another port or address")
         }
+        listener = socket
         self.address = address
     }
 

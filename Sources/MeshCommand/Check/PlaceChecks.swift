@@ -6,6 +6,7 @@ import HostClient
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 enum PlaceChecks {
@@ -75,9 +76,10 @@ enum PlaceChecks {
     }
 
     private static func node(_ paths: MeshPaths) -> Finding {
-        let descriptor = socket(AF_UNIX, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-        defer { close(descriptor) }
-        if connectUnix(descriptor, to: paths.topicsSocket) { return .ok("node", "runs") }
+        if let socket = Socket.connected(to: paths.topicsSocket, isBlocking: true) {
+            close(socket)
+            return .ok("node", "runs")
+        }
         switch errno {
         case ENOENT, ECONNREFUSED, ENOTDIR: return .ok("node", "idle; the next launch starts it")
         case let code:

@@ -1,13 +1,13 @@
 // Where the names of `egress` lead, asked of this host's resolver: a name alone doesn't open a private
 // address, and whoever wrote it wants to know.
 
-import CLinuxShims
 import ConfigFiles
 import Glibc
 import HostSupport
 import Identity
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 enum EgressNotes {
@@ -84,30 +84,15 @@ private struct Lookup {
     /// Nil where the answer takes longer.
     func wait(until deadline: Int) -> [IPAddress]? {
         defer { close(reader) }
-        var event = pollfd(fd: reader, events: Int16(POLLIN), revents: 0)
-        guard poll(&event, 1, Int32(max(0, deadline - monotonicMilliseconds()))) == 1 else { return nil }
+        let left = max(0, deadline - monotonicMilliseconds())
+        guard Poll.wait(for: .input(reader), milliseconds: left) == .ready else { return nil }
         var numbers = [UInt32](repeating: 0, count: 64)
         let count = numbers.withUnsafeMutableBytes { read(reader, $0.baseAddress, $0.count) }
         return numbers.prefix(max(0, count) / 4).map { IPAddress(v4: $0) }
     }
 
     private static func addresses(of host: String) -> [UInt32] {
-        var hints = addrinfo()
-        hints.ai_family = AF_INET
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        var list: UnsafeMutablePointer<addrinfo>?
-        guard getaddrinfo(host, nil, &hints, &list) == 0 else { return [] }
-        defer { freeaddrinfo(list) }
-        var found: [UInt32] = []
-        var next = list
-        while let entry = next, found.count < 64 {
-            if let address = entry.pointee.ai_addr {
-                // sockaddr_in: family, port, then the address, in network order.
-                let number = UnsafeRawPointer(address).loadUnaligned(fromByteOffset: 4, as: UInt32.self)
-                found.append(UInt32(bigEndian: number))
-            }
-            next = entry.pointee.ai_next
-        }
-        return found
+        let found = (try? ResolvedAddress.all(of: host, family: AF_INET)) ?? []
+        return found.prefix(64).compactMap { $0.endpoint?.address.v4 }
     }
 }

@@ -4,6 +4,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import SystemIO
 
 struct Forward: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -110,18 +111,16 @@ struct Forward: ParsableCommand {
         var looks = 0
         var isTold = false
         while true {
-            var polled = [signals, launch.channel, launch.complaints].map {
-                pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
-            }
+            var polled = [signals, launch.channel, launch.complaints].map(Poll.Source.input)
             // What comes meanwhile is told together.
             if looks > 0 { usleep(pause) }
-            poll(&polled, 3, looks > 0 ? 0 : -1)
-            if polled[0].revents != 0 {
+            Poll.wait(for: &polled, milliseconds: looks > 0 ? 0 : -1)
+            if polled[0].isReady {
                 var signal = mesh_signal()
                 if mesh_read_signal(signals, &signal) == 0 { return signal.number }
             }
-            if polled[2].revents != 0 { StandardError.write(launch.news()) }
-            if polled[1].revents != 0 {
+            if polled[2].isReady { StandardError.write(launch.news()) }
+            if polled[1].isReady {
                 var count = 0
                 repeat { count = recv(launch.channel, &buffer, buffer.count, 0) } while count > 0
                 if count == 0 { return nil }

@@ -6,6 +6,7 @@ import Identity
 import Images
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Volumes
 import Workloads
 
@@ -94,7 +95,8 @@ struct HostsBackup: Verb {
         let run = try InsideRun.run(
             ["tar", "--create", "--sparse", "--numeric-owner", "--acls", "--xattrs", "--file", "-"] + words,
             through: ToolRun.Pipe(STDOUT_FILENO) { (pipe) throws(Complaint) in
-                while case let piece = Sockets.read(pipe, PassphraseSeal.pieceBytesMaximum), !piece.isEmpty
+                while case let piece = FileBytes.read(pipe, upTo: PassphraseSeal.pieceBytesMaximum) ?? [],
+                    !piece.isEmpty
                 {
                     try sealed.write(piece)
                 }

@@ -35,12 +35,8 @@ struct JoinCall {
                 (socket, state) = (-1, .over(.unknownName))
                 return
             }
-            let family = endpoint.address.isIPv4 ? AF_INET : AF_INET6
-            let type = SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue
-            let socket = Glibc.socket(family, Int32(type), 0)
-            self.socket = socket
-            let code = SocketName(endpoint).with { connect(socket, $0, $1) == 0 ? 0 : errno }
-            state = code == 0 || code == EINPROGRESS ? .connecting : .over(Attempt.outcome(code))
+            socket = Socket.connected(to: endpoint, isBlocking: false) ?? -1
+            state = socket >= 0 ? .connecting : .over(Attempt.outcome(errno))
         }
 
         deinit { if socket >= 0 { close(socket) } }
@@ -64,10 +60,10 @@ struct JoinCall {
             if monotonicMilliseconds() > patience { waited.removeAll { $0.state == .connecting } }
             guard !waited.isEmpty else { break }
             var polls = waited.map {
-                pollfd(fd: $0.socket, events: Int16($0.state == .connecting ? POLLOUT : POLLIN), revents: 0)
+                Poll.Source($0.socket, events: $0.state == .connecting ? POLLOUT : POLLIN)
             }
-            _ = poll(&polls, nfds_t(polls.count), 100)
-            for (attempt, found) in zip(waited, polls) where found.revents != 0 {
+            Poll.wait(for: &polls, milliseconds: 100)
+            for (attempt, found) in zip(waited, polls) where found.isReady {
                 if let answer = JoinCall.advance(attempt, code, request, key) {
                     (place, self.answer) = (attempt.place, answer)
                     return
@@ -83,19 +79,7 @@ struct JoinCall {
             if case .endpoint(let endpoint) = place { return [endpoint] }
             return []
         }
-        var spec = addrinfo()
-        spec.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        var first: UnsafeMutablePointer<addrinfo>?
-        guard getaddrinfo(name, "\(port)", &spec, &first) == 0 else { return [nil] }
-        defer { freeaddrinfo(first) }
-        var found: [Endpoint?] = []
-        var next = first
-        while let entry = next?.pointee, found.count < 4 {
-            if let address = entry.ai_addr.flatMap({ IPAddress(name: $0) }) {
-                found.append(Endpoint(address, port))
-            }
-            next = entry.ai_next
-        }
+        let found = (try? ResolvedAddress.all(of: name, port: port))?.prefix(4).map(\.endpoint) ?? []
         return found.isEmpty ? [nil] : found
     }
 
@@ -104,8 +88,7 @@ struct JoinCall {
     ) -> JoinAnswer? {
         do {
             if attempt.state == .connecting {
-                var (error, size) = (Int32(0), socklen_t(MemoryLayout<Int32>.size))
-                getsockopt(attempt.socket, SOL_SOCKET, SO_ERROR, &error, &size)
+                let error = Socket.failure(of: attempt.socket)
                 guard error == 0 else {
                     attempt.state = .over(Attempt.outcome(error))
                     return nil
@@ -116,16 +99,14 @@ struct JoinCall {
                 flush(attempt)
                 return nil
             }
-            var buffer = [UInt8](repeating: 0, count: 16_384)
-            let count = recv(attempt.socket, &buffer, buffer.count, 0)
-            if count < 0, errno == EAGAIN || errno == EINTR { return nil }
-            guard count > 0 else {
+            guard let piece = Socket.receive(from: attempt.socket, atMost: 16_384) else {
                 // Who doesn't know the code gets no word.
                 attempt.state = .over(.strange)
                 return nil
             }
+            if piece.isEmpty { return nil }
             let wasEstablished = attempt.session?.isEstablished == true
-            let messages = try attempt.session?.receive(Array(buffer[..<count])) ?? []
+            let messages = try attempt.session?.receive(piece) ?? []
             if attempt.session?.isEstablished == true, !wasEstablished {
                 let spec = JoinRequest(request: request.signed(by: key), time: WallTime.current())
                 try attempt.session?.send(spec.encoded())
@@ -140,9 +121,7 @@ struct JoinCall {
 
     /// What is sent is far less than a socket holds.
     private static func flush(_ attempt: Attempt) {
-        let output = attempt.session?.takeOutput() ?? []
-        guard !output.isEmpty else { return }
-        _ = send(attempt.socket, output, output.count, Int32(MSG_NOSIGNAL))
+        _ = Socket.send(attempt.session?.takeOutput() ?? [], to: attempt.socket)
     }
 
     // MARK: Failure

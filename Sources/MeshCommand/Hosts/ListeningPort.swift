@@ -5,6 +5,7 @@ import HostSupport
 import Identity
 import Primitives
 import SidecarProtocol
+import SystemIO
 import Workloads
 
 struct ListeningPort {
@@ -52,13 +53,10 @@ struct ListeningPort {
     }
 
     private static func bindable(_ endpoint: Endpoint) -> Int32 {
-        let family = endpoint.address.isIPv4 ? AF_INET : AF_INET6
-        let socket = socket(family, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-        guard socket >= 0 else { return errno }
-        defer { close(socket) }
-        var one: Int32 = 1
-        setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &one, socklen_t(MemoryLayout<Int32>.size))
-        return SocketName(endpoint).with { bind(socket, $0, $1) == 0 ? 0 : errno }
+        let socket = Socket.bound(to: endpoint, isBlocking: true) { Socket.set(.reuseAddress, on: $0) }
+        guard let socket else { return errno }
+        close(socket)
+        return 0
     }
 
     func write(seeds: [String] = []) throws(Complaint) {

@@ -5,6 +5,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
+import SystemIO
 
 struct PassphraseOptions: ParsableArguments {
     @Option(
@@ -63,7 +64,7 @@ final class SealedFile {
             throw Complaint("\(path) can't be read: \(errorText(errno))", fix: "check its name")
         }
         do {
-            let header = Sockets.read(descriptor, PassphraseSeal.headerByteCount)
+            let header = FileBytes.read(descriptor, upTo: PassphraseSeal.headerByteCount) ?? []
             guard PassphraseSeal.isHeader(header) else {
                 throw Complaint("\(path) is no backup of a host", fix: "name a file of mesh hosts backup")
             }
@@ -93,8 +94,8 @@ final class SealedFile {
 
     /// Empty at the end; nil where the passphrase is another, or the file is damaged.
     func next() -> [UInt8]? {
-        PassphraseSeal.length(Sockets.read(descriptor, 4)).flatMap {
-            seal.open(Sockets.read(descriptor, $0))
+        PassphraseSeal.length(FileBytes.read(descriptor, upTo: 4) ?? []).flatMap {
+            seal.open(FileBytes.read(descriptor, upTo: $0) ?? [])
         }
     }
 }

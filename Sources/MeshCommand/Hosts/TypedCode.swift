@@ -3,6 +3,7 @@
 import Glibc
 import HostSupport
 import SidecarProtocol
+import SystemIO
 
 enum TypedCode {
     /// - Parameter words: of the command line; without any the code is read from standard input.
@@ -32,8 +33,9 @@ enum TypedCode {
 
     /// Nil at the end, and where nothing waits behind a code that the command line has begun.
     private static func more(isBegun: Bool) -> String? {
-        var entry = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
-        guard poll(&entry, 1, isBegun ? 200 : -1) > 0 else { return nil }
+        guard Poll.wait(for: .input(STDIN_FILENO), milliseconds: isBegun ? 200 : -1) == .ready else {
+            return nil
+        }
         var buffer = [UInt8](repeating: 0, count: 4096)
         let count = Glibc.read(STDIN_FILENO, &buffer, buffer.count)
         return count > 0 ? " " + String(decoding: buffer[..<count], as: UTF8.self) : nil

@@ -4,6 +4,7 @@ import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
+import SystemIO
 
 struct Page: ParsableCommand {
     static let configuration = CommandConfiguration(
@@ -42,12 +43,11 @@ struct Page: ParsableCommand {
     }
 
     private func listen() throws(Complaint) -> (listener: Int32, port: UInt16) {
-        let listener = Sockets.listen(on: port ?? 0, address: INADDR_LOOPBACK)
-        guard listener >= 0 else {
+        guard let (listener, boundPort) = Socket.listening(onPort: port ?? 0, isLoopback: true) else {
             throw Complaint(
                 "127.0.0.1:\(port ?? 0) can't be listened on: \(errorText(errno))",
                 fix: "choose another --port, or leave it out")
         }
-        return (listener, Sockets.port(of: listener))
+        return (listener, boundPort)
     }
 }

@@ -5,6 +5,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Primitives
+import SystemIO
 import Workloads
 
 struct RemoteProgram {
@@ -48,21 +49,20 @@ struct RemoteProgram {
         defer { terminal?.end() }
         var misses = 0
         while true {
-            var polled = [link.stream.descriptor, signals, hasInput && credit > 0 ? STDIN_FILENO : -1].map {
-                pollfd(fd: $0, events: Int16(POLLIN), revents: 0)
-            }
-            if poll(&polled, 3, 1_000) == 0 {
+            var polled = [link.stream.descriptor, signals, hasInput && credit > 0 ? STDIN_FILENO : -1].map(
+                Poll.Source.input)
+            if Poll.wait(for: &polled, milliseconds: 1_000) == .timedOut {
                 misses = link.stream.isPeerAlive?() == false ? misses + 1 : 0
                 guard misses < RemoteProgram.missesMaximum else { throw Complaint.silence }
             }
-            if polled[0].revents != 0 {
+            if polled[0].isReady {
                 if let status = try take(try link.answerBytes(within: HostLink.silenceSeconds)) {
                     return status
                 }
             }
             // A failure to send shows in the reading, behind the program's end.
-            if polled[1].revents != 0 { passSignals() }
-            if polled[2].revents != 0 { passInput() }
+            if polled[1].isReady { passSignals() }
+            if polled[2].isReady { passInput() }
         }
     }
 

@@ -52,7 +52,8 @@ final class OwnPorts {
 
     private func open(_ endpoint: Endpoint, _ port: UInt16) throws(SystemError) -> Listener {
         let listener = Listener(try sockets.take(SocketKind(place: .workload, use: .marked)))
-        guard Socket.bind(listener.socket, to: endpoint) == 0, listen(listener.socket, 1_024) == 0,
+        guard Socket.bind(listener.socket, to: endpoint) == 0,
+            Socket.listen(listener.socket, backlog: 1_024) == 0,
             events.watchAll(SocketEvents.input, of: listener.socket, for: listener)
         else {
             let failure = SystemError("listen(\(endpoint))")

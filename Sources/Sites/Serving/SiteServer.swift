@@ -8,6 +8,7 @@ import HostClient
 import HostSupport
 import Identity
 import Primitives
+import SystemIO
 import Workloads
 
 struct SiteServer {
@@ -95,18 +96,17 @@ struct SiteServer {
                 "\(what): \(holder) publishes it",
                 fix: "give that one a site in place of the port, or remove it")
         }
-        let trial = Glibc.socket(
-            AF_INET, Int32((port.protocol == .tcp ? SOCK_STREAM : SOCK_DGRAM).rawValue), 0)
-        defer { close(trial) }
-        var on: Int32 = 1
-        if port.protocol == .tcp { setsockopt(trial, SOL_SOCKET, SO_REUSEADDR, &on, 4) }
-        var address = sockaddr_in()
-        (address.sin_family, address.sin_port) = (sa_family_t(AF_INET), port.port.bigEndian)
-        let code = withUnsafeBytes(of: address) {
-            bind(trial, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), socklen_t($0.count)) == 0
-                ? 0 : errno
+        let isTCP = port.protocol == .tcp
+        let trial = Socket.bound(
+            to: Endpoint(IPAddress(v4: 0), port.port), isTCP ? .stream : .datagrams, isBlocking: true
+        ) {
+            if isTCP { Socket.set(.reuseAddress, on: $0) }
         }
-        guard code != 0 else { return nil }
+        if let trial {
+            close(trial)
+            return nil
+        }
+        let code = errno
         let other = "write other ports into the site: {http: 8080, https: 8443}"
         return Complaint(
             "\(what): \(errorText(code))",

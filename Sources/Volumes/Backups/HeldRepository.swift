@@ -111,8 +111,7 @@ package struct HeldRepository {
     private func response(
         _ status: String = "200 OK", fields: [String] = [], length: Int? = nil, body: [UInt8] = []
     ) -> [UInt8] {
-        let lines =
-            ["HTTP/1.1 \(status)", "Connection: close", "Content-Length: \(length ?? body.count)"] + fields
-        return Array((lines.joined(separator: "\r\n") + "\r\n\r\n").utf8) + body
+        let common = ["Connection: close", "Content-Length: \(length ?? body.count)"]
+        return HTTPMessageHead.encodeResponse(status, fields: common + fields) + body
     }
 }

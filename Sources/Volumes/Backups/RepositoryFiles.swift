@@ -84,10 +84,9 @@ final class HeldRepositoryFiles: RepositoryFiles {
             try open.send([UInt8]())
             return try open.answerBytes(within: HostLink.silenceSeconds)
         }
-        guard response.starts(with: "HTTP/1.1 200".utf8), let end = response.firstRange(of: [13, 10, 13, 10])
-        else {
-            return nil
-        }
-        return Array(response[end.upperBound...])
+        guard let (lines, body) = HTTPMessageHead.split(response),
+            HTTPMessageHead(parsing: lines).status == 200
+        else { return nil }
+        return Array(body)
     }
 }

@@ -3,7 +3,6 @@
 // A random token in the path keeps other users out. The relay is a child process, and ends at the first failure: restic
 // would try again for minutes, and never tell the reason.
 
-import CLinuxShims
 import Glibc
 import HostClient
 import HostSupport
@@ -19,7 +18,7 @@ final class RepositoryRelay {
     private let link: HostLink
     private let process: pid_t?
     /// Brings the child's failure.
-    private let stream: FrameStream
+    private let stream: FramedStream
     private var knownFailure: Complaint?
 
     init(to host: String, volume: String, keyID: String, _ paths: MeshPaths) throws {
@@ -29,13 +28,12 @@ final class RepositoryRelay {
         }
         let request = HostMessage.repository(volume: volume, keyID: keyID)
         let link = try Complaint.at(host) { try RepositoryRelay.open(request, at: host, paths) }
-        let listener = Sockets.listen(on: 0, address: INADDR_LOOPBACK)
-        guard listener >= 0 else {
+        guard let (listener, boundPort) = Socket.listening(onPort: 0, isLoopback: true) else {
             throw Complaint("no port can be opened on loopback: \(errorText(errno))", fix: "see mesh check")
         }
         defer { close(listener) }
         let token = try KeyFiles.random().withUnsafeBytes { Array($0).hex }
-        let (own, other) = try FrameStream.pair()
+        let (own, other) = try FramedStream.pair()
         let child: pid_t? = ChildProcess.fork(parentDeathSignal: SIGKILL) {
             signal(SIGCHLD, SIG_IGN)
             signal(SIGPIPE, SIG_IGN)
@@ -47,7 +45,7 @@ final class RepositoryRelay {
         }
         close(other.descriptor)
         (self.host, self.link, process, stream) = (host, link, child, own)
-        repository = "rest:http://127.0.0.1:\(Sockets.port(of: listener))/\(token)/"
+        repository = "rest:http://127.0.0.1:\(boundPort)/\(token)/"
     }
 
     /// The other host may take a moment to hear of a new order, or of a host's removal.
@@ -73,8 +71,7 @@ final class RepositoryRelay {
 
     /// Why it has ended; nil while it works.
     var failure: Complaint? {
-        var polled = pollfd(fd: stream.descriptor, events: Int16(POLLIN), revents: 0)
-        guard knownFailure == nil, poll(&polled, 1, 0) == 1 else { return knownFailure }
+        guard knownFailure == nil, Poll.hasInput(stream.descriptor) else { return knownFailure }
         knownFailure = Complaint("the relay to \(host) has ended", fix: "try again")
         if case .refused(let what, let fix)? = try? HostMessage(
             canonical: try stream.receive(atMost: 1 << 16))
@@ -86,15 +83,17 @@ final class RepositoryRelay {
 
     /// One connection, with one request.
     private static func relay(_ listener: Int32, _ token: String, _ link: HostLink) throws {
-        let client = FrameStream(descriptor: accept(listener, nil, nil))
-        guard client.descriptor >= 0 else { return }
+        guard let socket = Socket.acceptBlocking(from: listener) else { return }
+        let client = FramedStream(descriptor: socket)
         defer { close(client.descriptor) }
         client.setTimeout(seconds: HostLink.silenceSeconds)
-        guard let head = HTTPHead.read(client.descriptor, atMost: RepositoryRequest.headBytesMaximum),
+        guard
+            let head = HTTPMessageHead.read(
+                from: client.descriptor, atMost: RepositoryRequest.headBytesMaximum),
             let request = RepositoryRequest(parsing: head.lines),
             BLAKE2b.hash(Array(request.token.utf8)) == BLAKE2b.hash(Array(token.utf8)),
             head.rest.count <= request.bodyBytes,
-            let rest = try? client.bytes(request.bodyBytes - head.rest.count)
+            let rest = try? client.readUnframed(request.bodyBytes - head.rest.count)
         else { return }
         try link.send(head.lines)
         try link.send(Array(head.rest) + rest)

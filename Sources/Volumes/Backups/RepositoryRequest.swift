@@ -1,5 +1,6 @@
 // A request of restic's REST protocol. Its reader accepts only names that a repository has. Pure.
 
+import Primitives
 import Workloads
 
 struct RepositoryRequest: Equatable {
@@ -30,28 +31,27 @@ struct RepositoryRequest: Equatable {
 
     /// - Parameter head: all lines before the empty one.
     init?(parsing head: [UInt8]) {
-        let lines = String(decoding: head, as: UTF8.self).split(whereSeparator: \.isNewline)
-        let words = lines.first?.split(separator: " ") ?? []
-        guard words.count == 3, let method = Method(rawValue: String(words[0])) else { return nil }
-        let parts = words[1].prefix { $0 != "?" }.split(separator: "/").map(String.init)
+        let message = HTTPMessageHead(parsing: head)
+        guard let request = message.request, let method = Method(rawValue: request.method) else { return nil }
+        let parts = request.target.prefix { $0 != "?" }.split(separator: "/").map(String.init)
         guard let token = parts.first, let subject = RepositoryRequest.subject(Array(parts[1...])) else {
             return nil
         }
         (self.method, self.token, self.subject) = (method, token, subject)
-        for line in lines.dropFirst().map({ $0.lowercased().filter { $0 != " " } }) {
-            if line.hasPrefix("content-length:") {
-                guard let count = Int(line.dropFirst(15)),
-                    (0...RepositoryRequest.bodyBytesMaximum).contains(count)
-                else { return nil }
-                bodyBytes = count
-            } else if line.hasPrefix("range:bytes=") {
-                let ends = line.dropFirst(12).split(separator: "-", omittingEmptySubsequences: false)
-                guard ends.count == 2, let first = Int(ends[0]),
-                    let last = ends[1].isEmpty ? .max : Int(ends[1]),
-                    first <= last
-                else { return nil }
-                range = first...last
-            }
+        if let length = message.fields["content-length"] {
+            guard let count = Int(length),
+                (0...RepositoryRequest.bodyBytesMaximum).contains(count)
+            else { return nil }
+            bodyBytes = count
+        }
+        if let value = message.fields["range"]?.lowercased().filter({ $0 != " " }), value.hasPrefix("bytes=")
+        {
+            let ends = value.dropFirst("bytes=".count).split(separator: "-", omittingEmptySubsequences: false)
+            guard ends.count == 2, let first = Int(ends[0]),
+                let last = ends[1].isEmpty ? .max : Int(ends[1]),
+                first <= last
+            else { return nil }
+            range = first...last
         }
     }
 

@@ -6,6 +6,7 @@ import Glibc
 import HostClient
 import HostSupport
 import Primitives
+import SystemIO
 
 final class LiveCluster {
     /// Files beside the cluster are checked before each batch, so there may be only a few.
@@ -80,7 +81,7 @@ final class LiveCluster {
 
     /// The process that `SnapshotWorker` starts for it: answers each position with a batch.
     static func serve(_ volumes: [String]) throws {
-        let (cluster, stream) = (LiveCluster(in: volumes), FrameStream(descriptor: STDIN_FILENO))
+        let (cluster, stream) = (LiveCluster(in: volumes), FramedStream(descriptor: STDIN_FILENO))
         while let request = try? stream.receive(atMost: 1_024) {
             try stream.send(cluster.batch(from: try LogPosition(canonical: request)).encoded())
         }

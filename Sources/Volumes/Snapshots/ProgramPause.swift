@@ -18,7 +18,7 @@ struct ProgramPause {
     /// By `monotonicMilliseconds`.
     let deadline: Int
     private let holder: pid_t?
-    private let stream: FrameStream
+    private let stream: FramedStream
 
     /// Nil where some thread didn't stop in time.
     init?(_ writers: VolumeWriters) throws {
@@ -27,7 +27,7 @@ struct ProgramPause {
                 "this kernel doesn't list the children of processes", fix: "use one with CONFIG_PROC_CHILDREN"
             )
         }
-        let (own, other) = try FrameStream.pair()
+        let (own, other) = try FramedStream.pair()
         (stream, deadline) = (own, monotonicMilliseconds() + ProgramPause.millisecondsMaximum)
         holder = ChildProcess.fork { [deadline] in
             close(own.descriptor)
@@ -50,7 +50,7 @@ struct ProgramPause {
         return holder.map { ChildProcess.wait(for: $0, unknown: -1) } == 0
     }
 
-    private static func hold(_ writers: VolumeWriters, until deadline: Int, _ stream: FrameStream) -> Never {
+    private static func hold(_ writers: VolumeWriters, until deadline: Int, _ stream: FramedStream) -> Never {
         // Ctrl-Z must not stop this process, and the programs with it.
         setsid()
         var held: Set<pid_t> = []
@@ -82,8 +82,8 @@ struct ProgramPause {
             guard monotonicMilliseconds() < deadline else { _exit(1) }
         }
         try? stream.send([])
-        var polled = pollfd(fd: stream.descriptor, events: Int16(POLLIN), revents: 0)
-        _exit(poll(&polled, 1, Int32(clamping: max(0, deadline - monotonicMilliseconds()))) == 1 ? 0 : 1)
+        let left = max(0, deadline - monotonicMilliseconds())
+        _exit(Poll.wait(for: .input(stream.descriptor), milliseconds: left) == .ready ? 0 : 1)
     }
 
     private static func isOver(_ thread: pid_t) -> Bool {

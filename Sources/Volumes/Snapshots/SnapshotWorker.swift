@@ -1,6 +1,5 @@
 // `mesh volume-files`: the process that reads and writes the files of volumes, with the ids that their images have.
 
-import CLinuxShims
 import Glibc
 import HostSupport
 import Primitives
@@ -14,7 +13,7 @@ package final class SnapshotWorker {
         case same, changed, late
     }
 
-    let stream: FrameStream
+    let stream: FramedStream
     private var process: pid_t = 0
 
     /// - Parameter volumes: their folders.
@@ -27,7 +26,7 @@ package final class SnapshotWorker {
         let words =
             [try ProgramSearch.installed("mesh-launch"), "--inside-ids", try ProgramSearch.installed()]
             + [SnapshotWorker.verb] + task
-        let (own, other) = try FrameStream.pair()
+        let (own, other) = try FramedStream.pair()
         defer { close(other.descriptor) }
         stream = own
         let start = ChildProcess(
@@ -83,7 +82,7 @@ package final class SnapshotWorker {
     }
 
     private static func serve(_ scan: SnapshotScan) {
-        let stream = FrameStream(descriptor: STDIN_FILENO)
+        let stream = FramedStream(descriptor: STDIN_FILENO)
         while let request = try? CBOR(canonical: try stream.receive(atMost: 16 << 20)) {
             var answer = CBOR.unsigned(Outcome.same.rawValue)
             do {

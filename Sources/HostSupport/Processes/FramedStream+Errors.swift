@@ -1,0 +1,34 @@
+// A stream to a worker or to another host, with its failures in words for the user.
+
+import Glibc
+import Primitives
+import SystemIO
+
+extension FramedStream {
+    package static func pair() throws -> (FramedStream, FramedStream) {
+        guard let ends = Socket.pair(isBlocking: true) else {
+            throw Complaint(
+                "no socket can be made: \(errorText(errno))", fix: "raise the limit of descriptors")
+        }
+        return (FramedStream(descriptor: ends.0), FramedStream(descriptor: ends.1))
+    }
+
+    package func send(_ body: [UInt8]) throws {
+        do { try write(body) } catch { throw FramedStream.explained(error) }
+    }
+
+    package func receive(atMost limit: Int) throws -> [UInt8] {
+        do { return try read(atMost: limit) } catch { throw FramedStream.explained(error) }
+    }
+
+    private static func explained(_ failure: Failure) -> Complaint {
+        switch failure {
+        case .timedOut: Complaint("it doesn't answer", fix: "see mesh hosts")
+        case .closed, .truncated: Complaint("the connection broke off", fix: "see mesh hosts")
+        case .tooLong(let frame):
+            Complaint(
+                "a message has \(frame.byteCount) bytes, and \(frame.limit) is the limit",
+                fix: "install the same mesh everywhere")
+        }
+    }
+}

@@ -1,0 +1,29 @@
+// TCP over IPv4, for mesh's own servers and their clients.
+
+import Glibc
+import Identity
+import SystemIO
+
+extension Socket {
+    /// A listener that blocks, and its port, which the kernel chooses for 0. Nil with errno.
+    package static func listening(onPort port: UInt16, isLoopback: Bool = false) -> (
+        socket: Int32, port: UInt16
+    )? {
+        let endpoint = Endpoint(IPAddress(v4: isLoopback ? INADDR_LOOPBACK : INADDR_ANY), port)
+        let socket = listening(at: endpoint, backlog: 64, isBlocking: true) {
+            Socket.set(.reuseAddress, on: $0)
+        }
+        return socket.map { ($0, localEndpoint(of: $0)?.port ?? port) }
+    }
+}
+
+extension ResolvedAddress {
+    /// The address of `db.mesh:5432`, which a sidecar never changes.
+    package init?(service: String) {
+        let parts = service.split(separator: ":")
+        guard parts.count == 2, let port = UInt16(parts[1]),
+            let first = try? ResolvedAddress.all(of: String(parts[0]), port: port, family: AF_INET).first
+        else { return nil }
+        self = first
+    }
+}
