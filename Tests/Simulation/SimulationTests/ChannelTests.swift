@@ -18,7 +18,9 @@ import Workloads
 
     private func flows(_ world: World, _ index: Int) -> Int { world.sidecars[index].core.status.flowCount }
 
-    @Test("a publisher reaches each instance that has a channel in common with it", arguments: 1...20)
+    @Test(
+        "a publisher reaches each instance that has a channel in common with it", arguments: Seeds.through(20)
+    )
     func meet(seed: UInt64) {
         let world = World(seed: seed)
         let shop = world.launch(Self.configuration("shop", publishes: ["orders.*"]))
@@ -37,7 +39,7 @@ import Workloads
         #expect(world.violations.isEmpty, "\(world.violations)")
     }
 
-    @Test("each end ends it by its configuration, and begins it again", arguments: 1...10)
+    @Test("each end ends it by its configuration, and begins it again", arguments: Seeds.through(10))
     func reload(seed: UInt64) {
         let world = World(seed: seed)
         let shop = world.launch(Self.configuration("shop", publishes: ["orders"]))
@@ -114,7 +116,7 @@ import Workloads
         #expect(world.violations.isEmpty, "\(world.violations)")
     }
 
-    @Test("a session that breaks is replaced", arguments: 1...10)
+    @Test("a session that breaks is replaced", arguments: Seeds.through(10))
     func broken(seed: UInt64) {
         let world = World(seed: seed)
         let shop = world.launch(Self.configuration("shop", publishes: ["orders"]))

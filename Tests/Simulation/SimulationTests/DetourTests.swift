@@ -34,7 +34,7 @@ import Workloads
 
     @Test(
         "replicas whose path ends without a word hear each other again by a third host, by another one when that ends, and directly once they may",
-        arguments: 1...20)
+        arguments: Seeds.through(20))
     func replicas(seed: UInt64) {
         let world = World(seed: seed)
         let pair = ["a", "b"].map { world.launch(Self.replica(), host: $0) }
@@ -57,7 +57,7 @@ import Workloads
 
     @Test(
         "a caller that never reached its callee's host calls it through one that reaches both",
-        arguments: 1...20)
+        arguments: Seeds.through(20))
     func callers(seed: UInt64) throws {
         let world = World(seed: seed)
         let web = world.launch(MeetExchangeCutTests.server(), host: "a")

@@ -59,7 +59,9 @@ import Workloads
 
     private struct Unanswered: Error {}
 
-    @Test("where one of two hangs, a caller waits a second once, and no call is lost", arguments: 1...20)
+    @Test(
+        "where one of two hangs, a caller waits a second once, and no call is lost",
+        arguments: Seeds.through(20))
     func hung(seed: UInt64) throws {
         let world = World(seed: seed)
         let instances = [world.launch(Self.web()), world.launch(Self.web())]
@@ -84,7 +86,8 @@ import Workloads
     }
 
     @Test(
-        "a tool that joins, or a replica that starts, takes no caller from one that serves", arguments: 1...20
+        "a tool that joins, or a replica that starts, takes no caller from one that serves",
+        arguments: Seeds.through(20)
     )
     func starting(seed: UInt64) throws {
         let world = World(seed: seed)
@@ -109,7 +112,8 @@ import Workloads
     }
 
     @Test(
-        "each port goes to the instance that serves it, and to one that accepts the caller", arguments: 1...20
+        "each port goes to the instance that serves it, and to one that accepts the caller",
+        arguments: Seeds.through(20)
     )
     func different(seed: UInt64) throws {
         let world = World(seed: seed)
@@ -125,7 +129,7 @@ import Workloads
         #expect(world.violations.isEmpty)
     }
 
-    @Test("while one after the other ends and comes, no call is refused", arguments: 1...20)
+    @Test("while one after the other ends and comes, no call is refused", arguments: Seeds.through(20))
     func rolling(seed: UInt64) throws {
         let world = World(seed: seed)
         var instances = [world.launch(Self.web()), world.launch(Self.web())]
@@ -164,7 +168,7 @@ import Workloads
         #expect(Self.call(world, client, address) != nil)
     }
 
-    @Test("an address is reached by a program that never asks for the name", arguments: 1...5)
+    @Test("an address is reached by a program that never asks for the name", arguments: Seeds.through(5))
     func addressBeforeName(seed: UInt64) throws {
         let world = World(seed: seed)
         _ = world.launch(Self.web())
@@ -188,7 +192,9 @@ import Workloads
         return counts
     }
 
-    @Test("the own host's instance takes the calls, else one of the own zone, else any", arguments: 1...20)
+    @Test(
+        "the own host's instance takes the calls, else one of the own zone, else any",
+        arguments: Seeds.through(20))
     func zones(seed: UInt64) throws {
         let world = World(seed: seed)
         var instances = [

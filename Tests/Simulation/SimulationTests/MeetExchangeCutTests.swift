@@ -34,7 +34,7 @@ import Workloads
         return world.connect(client, to: Endpoint(address, 8080))
     }
 
-    @Test("an allowed caller's bytes arrive, and both ends record one flow", arguments: 1...20)
+    @Test("an allowed caller's bytes arrive, and both ends record one flow", arguments: Seeds.through(20))
     func meet(seed: UInt64) throws {
         let world = World(seed: seed)
         let web = world.launch(Self.server())
@@ -48,7 +48,7 @@ import Workloads
         #expect(world.violations.isEmpty)
     }
 
-    @Test("a stranger gets no listener, and one record of it at each end", arguments: 1...20)
+    @Test("a stranger gets no listener, and one record of it at each end", arguments: Seeds.through(20))
     func stranger(seed: UInt64) throws {
         let world = World(seed: seed)
         let web = world.launch(Self.server())
@@ -63,7 +63,9 @@ import Workloads
         }
     }
 
-    @Test("a withdrawn permission cuts the flow at both ends, and no byte follows", arguments: 1...20)
+    @Test(
+        "a withdrawn permission cuts the flow at both ends, and no byte follows", arguments: Seeds.through(20)
+    )
     func cut(seed: UInt64) throws {
         let world = World(seed: seed)
         let web = world.launch(Self.server())

@@ -5,14 +5,9 @@ import Testing
 
 @Suite("Hosts that meet and part")
 struct MeetingWorldTests {
-    /// `MESH_TEST_SEED` repeats one.
-    private static let seeds: [UInt64] =
-        ProcessInfo.processInfo.environment["MESH_TEST_SEED"].flatMap { UInt64($0) }.map { [$0] }
-        ?? Array(1...30)
-
     @Test(
         "after moves, cuts and crashes all hosts are connected, and each listener knows what runs",
-        arguments: seeds)
+        arguments: Seeds.through(30))
     func heals(seed: UInt64) throws {
         var history = try MeetingHistory(seed: seed)
         let span = history.heal(within: .seconds(240))

@@ -27,7 +27,9 @@ import Testing
         world.sidecars[index].records.filter { $0.event == .close }.map(\.reason)
     }
 
-    @Test("it reaches all, cuts what it denies at both ends, and resets nothing else", arguments: 1...10)
+    @Test(
+        "it reaches all, cuts what it denies at both ends, and resets nothing else",
+        arguments: Seeds.through(10))
     func spreads(seed: UInt64) throws {
         let (world, web, clients) = try Self.world(seed: seed, callers: 7)
         world.publish(epoch: 1, denying: [Base.name("client3")], at: clients[Int(seed) % 7])
@@ -48,7 +50,7 @@ import Testing
         #expect(world.violations.isEmpty)
     }
 
-    @Test("a partition shorter than the lease costs no allowed flow", arguments: 1...10)
+    @Test("a partition shorter than the lease costs no allowed flow", arguments: Seeds.through(10))
     func partition(seed: UInt64) throws {
         let (world, web, clients) = try Self.world(seed: seed, callers: 4)
         world.partitioned = [[web, clients[2]]]
@@ -73,7 +75,7 @@ import Testing
         #expect(world.violations.isEmpty)
     }
 
-    @Test("whatever is cut off from whom, in the end all hold the newest", arguments: 1...20)
+    @Test("whatever is cut off from whom, in the end all hold the newest", arguments: Seeds.through(20))
     func converges(seed: UInt64) throws {
         let (world, web, clients) = try Self.world(seed: seed, callers: 5)
         for epoch in UInt64(1)...4 {

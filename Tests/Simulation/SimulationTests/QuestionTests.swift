@@ -55,7 +55,7 @@ import Workloads
     private final class Outcome { var isConnected: Bool? }
     private struct Unanswered: Error {}
 
-    @Test("a port that has just opened is reached at once", arguments: 1...20)
+    @Test("a port that has just opened is reached at once", arguments: Seeds.through(20))
     func opened(seed: UInt64) throws {
         let pair = try Pair(seed: seed, callsPort: seed.isMultiple(of: 2))
         #expect(pair.dial(for: .milliseconds(50)) == false)
@@ -64,7 +64,9 @@ import Workloads
         #expect(pair.world.violations.isEmpty)
     }
 
-    @Test("one that comes while the callee is being asked has a question of its own", arguments: 1...20)
+    @Test(
+        "one that comes while the callee is being asked has a question of its own",
+        arguments: Seeds.through(20))
     func meanwhile(seed: UInt64) throws {
         let pair = try Pair(seed: seed, callsPort: false)
         let outcome = Outcome()
@@ -79,7 +81,9 @@ import Workloads
         #expect(outcome.isConnected == true)
     }
 
-    @Test("a callee of the first release is asked too, and a caller of it answered", arguments: 1...20)
+    @Test(
+        "a callee of the first release is asked too, and a caller of it answered",
+        arguments: Seeds.through(20))
     func early(seed: UInt64) throws {
         let pair = try Pair(seed: seed, callsPort: false, early: seed.isMultiple(of: 2) ? [0] : [1])
         #expect(pair.dial(for: .milliseconds(100)) == false)
@@ -87,7 +91,9 @@ import Workloads
         #expect(pair.dial(for: .milliseconds(100)) == true)
     }
 
-    @Test("a callee that says nothing holds nobody for good, nor does one that is gone", arguments: 1...20)
+    @Test(
+        "a callee that says nothing holds nobody for good, nor does one that is gone",
+        arguments: Seeds.through(20))
     func silent(seed: UInt64) throws {
         let pair = try Pair(seed: seed, callsPort: false)
         pair.world.hung.insert(pair.server)

@@ -25,7 +25,8 @@ import Testing
     }
 
     @Test(
-        "one flow outlives 1,000 renewals and 10 rotations of the root, without a byte lost", arguments: 1...3
+        "one flow outlives 1,000 renewals and 10 rotations of the root, without a byte lost",
+        arguments: Seeds.through(3)
     )
     func manyRenewals(seed: UInt64) throws {
         let world = try Self.world(seed: seed, lifetime: .milliseconds(400))
@@ -50,7 +51,7 @@ import Testing
 
     @Test(
         "a leaf that isn't renewed alarms at 66 % of its life, and at its end all is cut, to the millisecond",
-        arguments: 1...10)
+        arguments: Seeds.through(10))
     func missed(seed: UInt64) throws {
         let world = try Self.world(seed: seed, lifetime: .seconds(100))
         world.isIssuerDown = true
@@ -71,7 +72,7 @@ import Testing
         #expect(world.violations.isEmpty)
     }
 
-    @Test("once the issuer answers again, new flows are possible", arguments: 1...10)
+    @Test("once the issuer answers again, new flows are possible", arguments: Seeds.through(10))
     func recovery(seed: UInt64) throws {
         let world = try Self.world(seed: seed, lifetime: .seconds(10))
         world.isIssuerDown = true
@@ -85,7 +86,7 @@ import Testing
         #expect(world.violations.isEmpty)
     }
 
-    @Test("no step of the clock within a leaf's life breaks a flow", arguments: 1...10)
+    @Test("no step of the clock within a leaf's life breaks a flow", arguments: Seeds.through(10))
     func steps(seed: UInt64) throws {
         let world = try Self.world(seed: seed, lifetime: .seconds(60))
         for _ in 0..<40 {
@@ -97,7 +98,7 @@ import Testing
         #expect(world.violations.isEmpty)
     }
 
-    @Test("a step over the leaf's end cuts at once, and the renewal follows", arguments: 1...10)
+    @Test("a step over the leaf's end cuts at once, and the renewal follows", arguments: Seeds.through(10))
     func stepOver(seed: UInt64) throws {
         let world = try Self.world(seed: seed, lifetime: .seconds(60))
         world.stepWallClock(by: 86_400_000)
@@ -109,7 +110,9 @@ import Testing
         #expect(world.violations.isEmpty)
     }
 
-    @Test("a root that is taken away takes the sessions with it that still rest on it", arguments: 1...10)
+    @Test(
+        "a root that is taken away takes the sessions with it that still rest on it",
+        arguments: Seeds.through(10))
     func removed(seed: UInt64) throws {
         let world = try Self.world(seed: seed, lifetime: .seconds(1000))
         world.domain.addRoot(random: &world.random, at: world.now.wall)

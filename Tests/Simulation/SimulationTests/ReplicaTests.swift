@@ -20,7 +20,7 @@ import Workloads
         Set(sidecars.filter { $0 != index }.map { world.sidecars[$0].instance })
     }
 
-    @Test("every replica reaches every other, and hears it", arguments: 1...20)
+    @Test("every replica reaches every other, and hears it", arguments: Seeds.through(20))
     func allMeet(seed: UInt64) {
         let world = World(seed: seed)
         let sidecars = (0..<4).map { _ in world.launch(Self.configuration("kv")) }
@@ -40,7 +40,9 @@ import Workloads
         }
     }
 
-    @Test("in whatever order the parts of sidecars come, their replicas hear each other", arguments: 1...40)
+    @Test(
+        "in whatever order the parts of sidecars come, their replicas hear each other",
+        arguments: Seeds.through(40))
     func scatteredStarts(seed: UInt64) {
         let world = World(seed: seed)
         let sidecars = (0..<4).map { _ in world.launch(Self.configuration("kv"), isScattered: true) }
@@ -139,7 +141,9 @@ import Workloads
         }
     }
 
-    @Test("a replica whose certificate ends is down at once, and nothing passes after", arguments: 1...5)
+    @Test(
+        "a replica whose certificate ends is down at once, and nothing passes after",
+        arguments: Seeds.through(5))
     func expiry(seed: UInt64) {
         let world = World(seed: seed)
         let first = world.launch(Self.configuration("kv"), lifetime: .seconds(10))
@@ -154,7 +158,7 @@ import Workloads
         #expect(world.sidecars[second].stateMessages.count == heard)
     }
 
-    @Test("after a partition, and after a lost session, replicas meet again", arguments: 1...10)
+    @Test("after a partition, and after a lost session, replicas meet again", arguments: Seeds.through(10))
     func healing(seed: UInt64) {
         let world = World(seed: seed)
         let sidecars = (0..<3).map { _ in world.launch(Self.configuration("kv")) }

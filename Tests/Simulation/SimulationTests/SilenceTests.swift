@@ -75,7 +75,9 @@ import Workloads
 
     private struct Unanswered: Error {}
 
-    @Test("after a quiet moment the next call waits for a second, and gets through", arguments: 1...20)
+    @Test(
+        "after a quiet moment the next call waits for a second, and gets through",
+        arguments: Seeds.through(20))
     func quiet(seed: UInt64) throws {
         let pair = try Pair(seed: seed)
         pair.world.run(for: .seconds(2))
@@ -85,7 +87,7 @@ import Workloads
         #expect(pair.count(.refused) == 0 && pair.world.violations.isEmpty)
     }
 
-    @Test("a caller that calls all the time is back within three seconds", arguments: 1...20)
+    @Test("a caller that calls all the time is back within three seconds", arguments: Seeds.through(20))
     func busy(seed: UInt64) throws {
         let pair = try Pair(seed: seed)
         for _ in 0..<10 {
@@ -96,7 +98,7 @@ import Workloads
         #expect(pair.isBack(within: .seconds(3)))
     }
 
-    @Test("what is open goes on where the path comes back", arguments: 1...20)
+    @Test("what is open goes on where the path comes back", arguments: Seeds.through(20))
     func back(seed: UInt64) throws {
         let pair = try Pair(seed: seed)
         #expect(pair.call(within: .seconds(1)) != nil)
@@ -112,7 +114,7 @@ import Workloads
 
     @Test(
         "an unanswered call survives if the old session answers just after the new one, and is cut otherwise",
-        arguments: 1...10, [true, false])
+        arguments: Seeds.through(10), [true, false])
     func paused(seed: UInt64, answers: Bool) throws {
         let pair = try Pair(seed: seed)
         #expect(pair.call(within: .seconds(1)) != nil)
@@ -123,7 +125,7 @@ import Workloads
         #expect(pair.world.sidecars[pair.client].flows.count == (answers ? 2 : 1))
     }
 
-    @Test("it ends where one of the two has left its address", arguments: 1...20)
+    @Test("it ends where one of the two has left its address", arguments: Seeds.through(20))
     func gone(seed: UInt64) throws {
         let pair = try Pair(seed: seed)
         #expect(pair.call(within: .seconds(1)) != nil)
@@ -135,7 +137,7 @@ import Workloads
         #expect(try #require(pair.call(within: .seconds(1))) < .milliseconds(50))
     }
 
-    @Test("a program that takes nothing leads to no second session", arguments: 1...10)
+    @Test("a program that takes nothing leads to no second session", arguments: Seeds.through(10))
     func stuck(seed: UInt64) throws {
         let pair = try Pair(seed: seed)
         pair.world.starting(port: Self.port, of: pair.server)

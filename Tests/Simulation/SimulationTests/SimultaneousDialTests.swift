@@ -25,7 +25,7 @@ import Workloads
         return (world, [left, right])
     }
 
-    @Test("two that dial each other at once end with one session", arguments: 1...30)
+    @Test("two that dial each other at once end with one session", arguments: Seeds.through(30))
     func oneSession(seed: UInt64) throws {
         let (world, sidecars) = Self.pair(seed: seed)
         let queries = [world.ask(sidecars[0], "right.mesh"), world.ask(sidecars[1], "left.mesh")]
@@ -40,7 +40,7 @@ import Workloads
 
     /// Each workload connects at the very moment its question is answered, while the other end may still
     /// be choosing between the sessions.
-    @Test("flows between two that dial each other at once all live on", arguments: 1...40)
+    @Test("flows between two that dial each other at once all live on", arguments: Seeds.through(40))
     func flowsLive(seed: UInt64) throws {
         let (world, sidecars) = Self.pair(seed: seed)
         let queries = [world.ask(sidecars[0], "right.mesh"), world.ask(sidecars[1], "left.mesh")]
@@ -63,7 +63,9 @@ import Workloads
         #expect(world.violations.isEmpty)
     }
 
-    @Test("the listeners of a callee stay open while one of two sessions gives way", arguments: 1...40)
+    @Test(
+        "the listeners of a callee stay open while one of two sessions gives way",
+        arguments: Seeds.through(40))
     func listenersStay(seed: UInt64) throws {
         let (world, sidecars) = Self.pair(seed: seed)
         _ = [world.ask(sidecars[0], "right.mesh"), world.ask(sidecars[1], "left.mesh")]

@@ -4,11 +4,7 @@ import Testing
 
 @Suite("Raft through crashes, cuts, pauses and changes of members")
 struct RaftWorldTests {
-    private static let environment = ProcessInfo.processInfo.environment
-    /// `MESH_TEST_SEED` runs one world alone.
-    private static let seeds: ClosedRange<UInt64> =
-        environment["MESH_TEST_SEED"].flatMap { UInt64($0) }.map { $0...$0 }
-        ?? (environment["MESH_TEST_LONG"] != nil ? 1...10_000 : 1...200)
+    private static let seeds: ClosedRange<UInt64> = Seeds.through(200, long: 10_000)
 
     @Test("no seed loses what was acknowledged, or shows a history that isn't linearizable")
     func seeds() {
@@ -27,7 +23,7 @@ struct RaftWorldTests {
         }
         let spent = begun.duration(to: clock.now) / .seconds(1)
         print("\(Self.seeds.count) worlds of Raft in \(Int(spent)) s: \(counts)")
-        guard Self.seeds.count > 1 else { return }
+        guard Self.seeds.count > Seeds.few else { return }
         // What the seeds are for has happened in them.
         let worlds = Self.seeds.count
         #expect(

@@ -6,11 +6,7 @@ import Testing
 
 @Suite("Whole replicas through crashes, partitions, bad clocks and bad disks")
 struct ReplicaWorldTests {
-    private static let environment = ProcessInfo.processInfo.environment
-    /// `MESH_TEST_SEED` runs one world alone.
-    private static let seeds: ClosedRange<UInt64> =
-        environment["MESH_TEST_SEED"].flatMap { UInt64($0) }.map { $0...$0 }
-        ?? (environment["MESH_TEST_LONG"] != nil ? 1...3_000 : 1...40)
+    private static let seeds: ClosedRange<UInt64> = Seeds.through(40, long: 3_000)
 
     @Test("no seed loses what was acknowledged, or leaves replicas that differ")
     func seeds() {
@@ -33,7 +29,7 @@ struct ReplicaWorldTests {
         print(
             "simulated \(Int(simulated)) s of \(Self.seeds.count) worlds in \(Int(spent)) s, \(Int(simulated / spent))"
                 + " times as fast as real time in this build; healed within \(healing) s: \(counts)")
-        guard Self.seeds.count > 1 else { return }
+        guard Self.seeds.count > Seeds.few else { return }
         // What the seeds are for has happened in them.
         let worlds = Self.seeds.count
         #expect(counts.acknowledged > 10 * worlds && counts.crashes > 3 * worlds)

@@ -5,8 +5,7 @@ import Testing
 /// The log alone, in lives that seeds make up.
 @Suite("Scenarios of the state's log")
 struct LogScenarioTests {
-    static let seeds: ClosedRange<UInt64> =
-        ProcessInfo.processInfo.environment["MESH_TEST_LONG"] == nil ? 1...2_000 : 1...100_000
+    static let seeds: ClosedRange<UInt64> = Seeds.through(2_000, long: 100_000)
 
     @Test("no seed loses a durable record, or serves what wasn't written")
     func seeds() {
@@ -20,6 +19,7 @@ struct LogScenarioTests {
                 return
             }
         }
+        guard Self.seeds.count > Seeds.few else { return }
         #expect(recovered > Self.seeds.count * 5)
     }
 

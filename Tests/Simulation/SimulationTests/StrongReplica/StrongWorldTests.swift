@@ -6,11 +6,7 @@ import Testing
 
 @Suite("A strong state's replicas through crashes, cuts, pauses and clocks that step")
 struct StrongWorldTests {
-    private static let environment = ProcessInfo.processInfo.environment
-    /// `MESH_TEST_SEED` runs one world alone.
-    private static let seeds: ClosedRange<UInt64> =
-        environment["MESH_TEST_SEED"].flatMap { UInt64($0) }.map { $0...$0 }
-        ?? (environment["MESH_TEST_LONG"] != nil ? 1...10_000 : 1...40)
+    private static let seeds: ClosedRange<UInt64> = Seeds.through(40, long: 10_000)
 
     @Test("clients see one state, and nothing that was answered is lost or happens twice")
     func seeds() {
@@ -26,7 +22,7 @@ struct StrongWorldTests {
             }
         }
         print("\(Self.seeds.count) worlds of a strong state: \(counts)")
-        guard Self.seeds.count > 1 else { return }
+        guard Self.seeds.count > Seeds.few else { return }
         let worlds = Self.seeds.count
         #expect(counts.answered > 100 * worlds && counts.crashes > worlds && counts.leaderships > 2 * worlds)
     }
