@@ -1,7 +1,7 @@
 # Two commands to begin with:
 #
-#   make demo     installs what is missing, builds, runs the main job on real programs
-#   make test     installs what is missing, runs every test
+#   make preview  installs what is missing, makes a quick build, and shows mesh with real programs
+#   make test     installs what is missing, and tests the same build
 #
 # Both work as root, and as an ordinary user with sudo for the packages.
 
@@ -10,7 +10,7 @@ DESTDIR ?=
 SWIFT   := Scripts/swift
 OURS    := Package.swift Sources Tests
 
-.PHONY: demo preview test test-long build bench fuzz fmt lint install uninstall deb release clean
+.PHONY: demo preview check test test-all test-rest test-long build bench fuzz fmt lint install uninstall deb release clean
 
 demo: build
 	@Scripts/set-up demo
@@ -19,20 +19,31 @@ demo: build
 # The same demo from an unoptimized build, which is too slow to install or to measure.
 preview:
 	@Scripts/set-up build demo
-	@MESH_BUILD_PRODUCTS=1 MESH_BUILD_ONCE=1 $(SWIFT) build --scratch-path .build/preview -debug-info-format none \
-		--disable-index-store -Xswiftc -Onone -Xswiftc -no-emit-module-separately-wmo -Xswiftc -use-ld=lld
-	@MESH_BIN="$(CURDIR)/.build/preview/debug" Scripts/demo
+	@Scripts/build-debug
+	@MESH_BIN="$(CURDIR)/.build/debug" Scripts/demo
 	@echo "This build is unoptimized. To use mesh, run: make build"
 
+# For each edit. Here and for `make test`, FILTER=SealTests chooses tests by a regular expression.
+check:
+	@Scripts/test check '$(value FILTER)'
+
 test:
-	@Scripts/test
+	@Scripts/test test '$(value FILTER)'
+
+test-all:
+	@Scripts/test all
+
+# The part of `make test-all` that `make test` leaves out.
+test-rest:
+	@Scripts/test rest
 
 test-long:
-	@Scripts/test --long
+	@Scripts/test long
 
 # Leaves mesh-launch, mesh-sidecar, mesh-node, mesh-runner and mesh in .build/release.
 build:
 	@Scripts/set-up build
+	@echo "Building for release. A first build takes about 15 minutes on two cores; later ones compile only what has changed."
 	@Scripts/build
 
 bench: build

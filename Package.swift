@@ -8,27 +8,17 @@ let common: [SwiftSetting] = [
     .enableUpcomingFeature("MemberImportVisibility"),
 ]
 
-/// A debug build that is made once (`Scripts/build-tests`) takes a third less time by whole modules. One that is changed again and
-/// again is quicker file by file.
-let isMadeOnce = Context.environment["MESH_BUILD_ONCE"] == "1"
-let house: [SwiftSetting] =
-    common
-    + (isMadeOnce
-        ? [.unsafeFlags(["-whole-module-optimization", "-num-threads", "2"], .when(configuration: .debug))]
-        : [])
-
-/// What simulated worlds spend their time in, thousands of them in each `make test`: optimized there, too.
+/// Optimizes a module in a debug build, and keeps its assertions. `Scripts/build-debug` has the flags that all modules share.
 let optimized: [SwiftSetting] = [
     .unsafeFlags(["-O", "-assert-config", "Debug"], .when(configuration: .debug))
 ]
-let simulated: [SwiftSetting] = house + optimized
 
-/// The same for modules that most changes touch, which an incremental build leaves unoptimized.
-let optimizedOnce: [SwiftSetting] = isMadeOnce ? optimized : []
+/// For the modules in which simulations and fuzzers spend their time. Only `Scripts/build-debug --optimized` optimizes them.
+let simulated: [SwiftSetting] = Context.environment["MESH_BUILD_OPTIMIZED"] == "1" ? optimized : []
 
 /// Optimization takes seven eighths of a module's compilation, most of it to specialize the standard library's collections. No byte
 /// of a connection passes these modules, so they are optimized for size. Without optimization `mesh logs` takes several times as long.
-let small: [SwiftSetting] = house + [.unsafeFlags(["-Osize"], .when(configuration: .release))]
+let small: [SwiftSetting] = [.unsafeFlags(["-Osize"], .when(configuration: .release))]
 
 /// For what runs beside each workload. One call into the standard library's string processing links all of its regular
 /// expressions, whose tables every process then relocates. `Primitives/Search.swift` has the searches.
@@ -51,10 +41,303 @@ let systemLibraries: [LinkerSetting] = [
     ])
 ]
 
-let nio: [Target.Dependency] = [
-    .product(name: "NIOCore", package: "swift-nio"),
-    .product(name: "NIOPosix", package: "swift-nio"),
+let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")
+let nioPosix: Target.Dependency = .product(name: "NIOPosix", package: "swift-nio")
+let nioHTTP: Target.Dependency = .product(name: "NIOHTTP1", package: "swift-nio")
+let nioEmbedded: Target.Dependency = .product(name: "NIOEmbedded", package: "swift-nio")
+let logging: Target.Dependency = .product(name: "Logging", package: "swift-log")
+let argumentParser: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
+let yams: Target.Dependency = .product(name: "Yams", package: "Yams")
+
+/// A module of the pure core: state machines without I/O.
+func pure(_ name: String, _ imports: [Target.Dependency], _ settings: [SwiftSetting] = simulated) -> Target {
+    .target(name: name, dependencies: imports, swiftSettings: common + lean + settings)
+}
+
+/// A module that does I/O for launcher, sidecar, node or runner.
+func shell(_ name: String, _ imports: [Target.Dependency], _ settings: [SwiftSetting] = []) -> Target {
+    .target(name: name, dependencies: imports, swiftSettings: common + lean + settings)
+}
+
+/// A module that only the `mesh` executable links.
+func command(_ name: String, _ imports: [Target.Dependency]) -> Target {
+    .target(name: name, dependencies: imports, swiftSettings: common + small)
+}
+
+/// One of the five executables: a main of a few lines.
+func executable(_ name: String, _ module: Target.Dependency) -> Target {
+    .executableTarget(
+        name: name, dependencies: [module], swiftSettings: common, linkerSettings: systemLibraries)
+}
+
+func lastComponent(of path: String) -> String { path.split(separator: "/").suffix(1).joined() }
+
+/// A test target, by its path below Tests. Its dependencies include the executables that it starts.
+func tests(_ path: String, _ imports: [Target.Dependency], exclude: [String] = []) -> Target {
+    .testTarget(
+        name: lastComponent(of: path), dependencies: imports, path: "Tests/" + path, exclude: exclude,
+        swiftSettings: common)
+}
+
+/// A library for tests.
+func support(_ path: String, _ imports: [Target.Dependency]) -> Target {
+    .target(
+        name: lastComponent(of: path), dependencies: imports, path: "Tests/" + path,
+        swiftSettings: common + simulated)
+}
+
+/// A program that a test or a benchmark starts.
+func probe(_ path: String, _ imports: [Target.Dependency], exclude: [String] = []) -> Target {
+    .executableTarget(
+        name: lastComponent(of: path), dependencies: imports, path: "Tests/" + path, exclude: exclude,
+        swiftSettings: common)
+}
+
+/// docs/ARCHITECTURE.md describes these modules.
+let productTargets: [Target] = [
+    // C: system libraries by module map, and our own shims.
+    .systemLibrary(name: "CSodium"),
+    .systemLibrary(name: "CSlirp"),
+    .systemLibrary(name: "CNetlink", pkgConfig: "libnl-route-3.0"),
+    .target(name: "CCrypto"),
+    .target(name: "CLinuxShims"),
+    // Lua for scripts of the state, loaded when the first one comes.
+    .target(name: "CLua", linkerSettings: [.linkedLibrary("dl")]),
+
+    // Primitives is small, and every parser's loops over bytes run in it, so each build optimizes it.
+    pure("Primitives", [], optimized),
+    pure("Identity", ["CCrypto", "CSodium", "Primitives"]),
+    pure("Workloads", ["Identity", "Primitives"]),
+    pure("Overlay", ["Primitives"]),
+    pure("SidecarProtocol", ["Identity", "Overlay", "Primitives", "Workloads"]),
+    pure("SidecarLogic", ["Identity", "Primitives", "SidecarProtocol", "Workloads"]),
+    pure("NodeLogic", ["Identity", "Overlay", "Primitives", "SidecarProtocol", "Workloads"]),
+    pure("ReplicatedState", ["Primitives"]),
+    pure("Rendezvous", ["Primitives"]),
+    pure("Placement", ["Identity", "Primitives", "SidecarProtocol", "Workloads"], simulated + small),
+
+    shell("SystemIO", ["CLinuxShims", "Identity", "Primitives", "SidecarProtocol"]),
+    shell(
+        "Transport",
+        [
+            "CLinuxShims", "Identity", "Primitives", "SidecarProtocol", "SystemIO", "Workloads", logging,
+            nioCore, nioHTTP, nioPosix,
+        ]),
+    shell(
+        "Sidecar",
+        [
+            "CLinuxShims", "CLua", "CSlirp", "Identity", "Primitives", "ReplicatedState", "SidecarLogic",
+            "SidecarProtocol", "StateFiles", "SystemIO", "Transport", "Workloads", logging, nioCore, nioPosix,
+        ]),
+    shell("StateFiles", ["ReplicatedState"], small),
+    shell(
+        "Node",
+        [
+            "CLinuxShims", "Identity", "NodeLogic", "Primitives", "Rendezvous", "SidecarProtocol", "SystemIO",
+            "Transport", "Workloads", logging, nioCore, nioPosix,
+        ], small),
+    shell("Launcher", ["CLinuxShims", "CNetlink", "Identity", "Primitives", "SystemIO", "Workloads"], small),
+    shell(
+        "Runner",
+        ["CLinuxShims", "Identity", "Placement", "Primitives", "SidecarProtocol", "SystemIO", "Workloads"],
+        small),
+
+    command("Applications", ["Identity", "Primitives", "Workloads"]),
+    command(
+        "HostSupport", ["Applications", "CLinuxShims", "Identity", "Primitives", "SystemIO", "Workloads"]),
+    command("ConfigFiles", ["HostSupport", "Identity", "Primitives", "SidecarProtocol", "Workloads", yams]),
+    command(
+        "HostClient",
+        [
+            "Applications", "CLinuxShims", "ConfigFiles", "HostSupport", "Identity", "Placement",
+            "Primitives", "SidecarProtocol", "SystemIO", "Workloads",
+        ]),
+    command(
+        "Images",
+        [
+            "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives", "SystemIO",
+            "Workloads",
+        ]),
+    command(
+        "Sites",
+        [
+            "Applications", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
+            "SystemIO", "Workloads",
+        ]),
+    command(
+        "Volumes",
+        [
+            "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Images",
+            "Placement", "Primitives", "SystemIO", "Workloads",
+        ]),
+    command(
+        "Inspection",
+        [
+            "CLinuxShims", "Deployments", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
+            "SidecarProtocol", "SystemIO", "Workloads",
+        ]),
+    command(
+        "Agent",
+        [
+            "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Images", "Inspection",
+            "Placement", "Primitives", "SidecarProtocol", "Sites", "SystemIO", "Volumes", "Workloads",
+        ]),
+    command(
+        "Deployments",
+        [
+            "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Images",
+            "Placement", "Primitives", "SidecarProtocol", "Sites", "SystemIO", "Volumes", "Workloads", yams,
+        ]),
+    command(
+        "MeshCommand",
+        [
+            "Agent", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "HostClient", "HostSupport",
+            "Identity", "Images", "Inspection", "Placement", "Primitives", "ReplicatedState", "SidecarLogic",
+            "SidecarProtocol", "Sites", "StateFiles", "SystemIO", "Volumes", "Workloads", argumentParser,
+        ]),
+
+    executable("mesh-launch", "Launcher"),
+    executable("mesh-sidecar", "Sidecar"),
+    executable("mesh-node", "Node"),
+    executable("mesh-runner", "Runner"),
+    executable("mesh", "MeshCommand"),
 ]
+
+let testTargets: [Target] = [
+    support("Support/SeededInput", []),
+
+    tests("Unit/TidyTests", []),
+    tests("Unit/PrimitivesTests", ["Primitives", "SeededInput"]),
+    tests("Unit/ReplicatedStateTests", ["Primitives", "ReplicatedState", "SeededInput"]),
+    tests("Unit/RendezvousTests", ["Primitives", "Rendezvous", "SeededInput"]),
+    tests("Unit/SystemIOTests", ["Primitives", "SidecarProtocol", "SystemIO"]),
+    tests(
+        "Unit/RunnerTests",
+        ["Identity", "Placement", "Primitives", "Runner", "SeededInput", "SystemIO", "Workloads"]),
+    tests(
+        "Unit/ApplicationsTests",
+        ["Applications", "Identity", "Primitives", "SeededInput", "SidecarProtocol", "Workloads", yams]),
+    tests(
+        "Unit/SidecarProtocolTests",
+        [
+            "CSodium", "Identity", "NodeLogic", "Overlay", "Primitives", "SeededInput", "SidecarLogic",
+            "SidecarProtocol", "Workloads",
+        ], exclude: ["Transcripts"]),
+    tests(
+        "Unit/MeshCommandTests",
+        [
+            "Agent", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "HostClient", "HostSupport",
+            "Identity", "Images", "Inspection", "MeshCommand", "Placement", "Primitives", "SeededInput",
+            "SidecarProtocol", "Simulator", "Sites", "SystemIO", "Volumes", "Workloads", argumentParser,
+        ], exclude: ["Snapshots/help.txt", "Compose/compose-config.py"]),
+
+    support(
+        "Simulation/Simulator",
+        [
+            "Identity", "NodeLogic", "Overlay", "Placement", "Primitives", "ReplicatedState", "SidecarLogic",
+            "SidecarProtocol", "Workloads",
+        ]),
+    tests(
+        "Simulation/SimulationTests",
+        [
+            "Identity", "Primitives", "ReplicatedState", "SidecarLogic", "SidecarProtocol", "Simulator",
+            "Workloads",
+        ]),
+    tests(
+        "Simulation/PlacementTests",
+        ["Identity", "Placement", "Primitives", "SeededInput", "SidecarProtocol", "Simulator", "Workloads"]),
+
+    tests(
+        "Process/TransportTests",
+        [
+            "CLinuxShims", "Identity", "Primitives", "SidecarProtocol", "SystemIO", "Transport", "Workloads",
+            nioCore, nioPosix,
+        ]),
+    tests(
+        "Process/LauncherTests",
+        ["Identity", "Launcher", "Primitives", "SystemIO", "Workloads", "mesh-launch"], exclude: ["Fixtures"]),
+    tests(
+        "Process/SidecarTests",
+        [
+            "CLinuxShims", "Identity", "Primitives", "ReplicatedState", "Sidecar", "SidecarLogic",
+            "SidecarProtocol", "Simulator", "StateFiles", "SystemIO", "Transport", "Workloads",
+            "mesh-sidecar", nioCore, nioEmbedded, nioPosix,
+        ]),
+    tests(
+        "Process/NodeTests",
+        [
+            "Identity", "Node", "NodeLogic", "NodeTestClient", "Primitives", "SidecarProtocol", "Workloads",
+            "mesh-node", logging, nioCore, nioPosix,
+        ]),
+    probe(
+        "Process/NodeTestClient",
+        [
+            "Identity", "Primitives", "SidecarProtocol", "SystemIO", "Transport", "Workloads", nioCore,
+            nioPosix,
+        ]),
+    tests(
+        "Process/UserlandStackTests",
+        [
+            "CLinuxShims", "Identity", "Primitives", "Sidecar", "SidecarLogic", "SystemIO", "Transport",
+            "UserlandStackProbe", "Workloads", nioCore, nioPosix,
+        ], exclude: ["liar.py", "world.py"]),
+    probe("Process/UserlandStackProbe", ["CLinuxShims", "Sidecar", "UserlandStackAttack"]),
+    .target(name: "UserlandStackAttack", path: "Tests/Process/UserlandStackAttack"),
+    tests("Process/ConfinementTests", ["CLinuxShims", "ConfinementProbe", "Node", "Sidecar", "SystemIO"]),
+    probe("Process/ConfinementProbe", ["CLinuxShims", "ConfinementAttack", "Node", "Sidecar", "SystemIO"]),
+    .target(
+        name: "ConfinementAttack", dependencies: ["CLinuxShims"], path: "Tests/Process/ConfinementAttack"),
+
+    tests(
+        "EndToEnd/MeshTests", ["Simulator"],
+        exclude: [
+            "Control/otlp-collector.py", "Control/browse.py", "Datapaths/probe-client.py",
+            "Datapaths/probe-server.py",
+        ]),
+
+    probe(
+        "Conformance/StateProbe", ["Primitives", "ReplicatedState"], exclude: ["compare.py", "generate.py"]),
+    probe(
+        "Conformance/RendezvousProbe", ["Primitives", "Rendezvous"],
+        exclude: ["run", "strangers.py", "transmission.py"]),
+
+    probe(
+        "Benchmarks/HandshakeProbe",
+        [
+            "Identity", "Primitives", "SidecarProtocol", "SystemIO", "Transport", "Workloads", nioCore,
+            nioPosix,
+        ]),
+    probe("Benchmarks/OverlayProbe", ["Primitives", "Simulator"]),
+    probe(
+        "Benchmarks/PlacementProbe",
+        ["Identity", "Placement", "Primitives", "SidecarProtocol", "Simulator", "Workloads"]),
+    probe(
+        "Benchmarks/PolicyProbe", ["CLinuxShims", "Identity", "Primitives", "SidecarProtocol", "Workloads"]),
+    probe("Benchmarks/ReplicaWorldProbe", ["Primitives", "ReplicatedState", "Simulator"]),
+]
+
+/// SwiftPM links all test targets into one bundle, so it can only leave out a target that the package doesn't list.
+/// MESH_BUILD_TESTS names the wanted targets, or their directories below Tests. Without that variable all are listed.
+func chosen(among targets: [Target]) -> [Target] {
+    guard let words = Context.environment["MESH_BUILD_TESTS"]?.split(separator: " ") else { return targets }
+    var pending: [Target] = targets.filter {
+        ($0.path ?? "").split(separator: "/").contains(where: words.contains)
+    }
+    var names: Set<String> = []
+    while let target = pending.popLast() {
+        guard names.insert(target.name).inserted else { continue }
+        for case .byNameItem(let name, _) in target.dependencies {
+            pending += targets.filter { $0.name == name }
+        }
+    }
+    return targets.filter { names.contains($0.name) }
+}
+
+/// `Scripts/build` builds this target first, so that MeshCommand compiles beside the other executables' modules.
+let commandDependencies: Target = .target(
+    name: "CommandDependencies",
+    dependencies: productTargets.first { $0.name == "MeshCommand" }?.dependencies ?? [],
+    path: "Scripts/CommandDependencies")
 
 let package = Package(
     name: "mesh",
@@ -71,363 +354,5 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-argument-parser", exact: "1.8.2"),
         .package(url: "https://github.com/jpsim/Yams", exact: "6.2.2"),
     ],
-    targets: [
-        // C: system libraries by module map, and our own shims.
-        .systemLibrary(name: "CSodium"),
-        .systemLibrary(name: "CSlirp"),
-        .systemLibrary(name: "CNetlink", pkgConfig: "libnl-route-3.0"),
-        .target(name: "CCrypto"),
-        .target(name: "CLinuxShims"),
-        // Lua for scripts of the state, loaded when the first one comes.
-        .target(name: "CLua", linkerSettings: [.linkedLibrary("dl")]),
-
-        // The pure core, protocols as state machines without I/O, in two halves that don't know each other.
-        .target(name: "Primitives", swiftSettings: simulated + lean),
-        // How nodes of a large domain hear of news through few neighbours.
-        .target(name: "Overlay", dependencies: ["Primitives"], swiftSettings: simulated + lean),
-        .target(
-            name: "SidecarProtocol", dependencies: ["Identity", "Workloads", "Overlay", "Primitives"],
-            swiftSettings: house + optimizedOnce + lean),
-        .target(
-            name: "Identity", dependencies: ["CCrypto", "CSodium", "Primitives"],
-            swiftSettings: house + optimizedOnce + lean),
-        .target(
-            name: "Workloads", dependencies: ["Identity", "Primitives"],
-            swiftSettings: house + optimizedOnce + lean),
-        .target(
-            name: "SidecarLogic", dependencies: ["Identity", "Primitives", "SidecarProtocol", "Workloads"],
-            swiftSettings: house + optimizedOnce + lean),
-        .target(
-            name: "NodeLogic",
-            dependencies: ["Identity", "Overlay", "Primitives", "SidecarProtocol", "Workloads"],
-            swiftSettings: house + optimizedOnce + lean),
-        .target(name: "ReplicatedState", dependencies: ["Primitives"], swiftSettings: simulated + lean),
-
-        // Finds hosts by BitTorrent's hash table. Pure.
-        .target(name: "Rendezvous", dependencies: ["Primitives"], swiftSettings: simulated + lean),
-
-        // Which host of a domain runs what.
-        .target(
-            name: "Placement", dependencies: ["Identity", "Workloads", "Primitives", "SidecarProtocol"],
-            swiftSettings: small + optimizedOnce + lean),
-
-        // Files, clocks and processes, for all shells.
-        .target(
-            name: "SystemIO", dependencies: ["Primitives", "SidecarProtocol", "CLinuxShims"],
-            swiftSettings: house + lean),
-
-        // The I/O shells.
-        .target(
-            name: "Transport",
-            dependencies: [
-                "Identity", "Workloads", "Primitives", "SidecarProtocol", "SystemIO", "CLinuxShims",
-                .product(name: "Logging", package: "swift-log"),
-                .product(name: "NIOHTTP1", package: "swift-nio"),
-            ] + nio, swiftSettings: house + lean),
-        .target(
-            name: "Sidecar",
-            dependencies: [
-                "Identity", "SidecarLogic", "Workloads", "Primitives", "ReplicatedState", "SidecarProtocol",
-                "StateFiles", "SystemIO", "Transport",
-                "CSlirp",
-                "CLua", "CLinuxShims",
-                .product(name: "Logging", package: "swift-log"),
-            ] + nio, swiftSettings: house + lean),
-        .target(
-            name: "Node",
-            dependencies: [
-                "Identity", "NodeLogic", "Workloads", "Primitives", "SidecarProtocol", "SystemIO",
-                "Transport", "Rendezvous", "CLinuxShims",
-                .product(name: "Logging", package: "swift-log"),
-            ] + nio, swiftSettings: small + lean),
-        // A state's folder on a disk, for the sidecar and for `mesh state`.
-        .target(name: "StateFiles", dependencies: ["ReplicatedState"], swiftSettings: small + lean),
-        .target(
-            name: "Launcher",
-            dependencies: [
-                "Identity", "Workloads", "Primitives", "SidecarProtocol", "SystemIO", "CNetlink",
-                "CLinuxShims",
-            ],
-            swiftSettings: small + lean),
-        // Readers of other tools' files, for `mesh apply`. Pure.
-        .target(
-            name: "Applications", dependencies: ["Identity", "Workloads", "Primitives", "SidecarProtocol"],
-            swiftSettings: small),
-        // Starts and keeps a host's workloads.
-        .target(
-            name: "Runner",
-            dependencies: [
-                "Identity", "Workloads", "Placement", "Primitives", "SidecarProtocol", "SystemIO",
-                "CLinuxShims",
-            ],
-            swiftSettings: small + lean),
-        .target(
-            name: "HostSupport",
-            dependencies: ["Applications", "CLinuxShims", "Identity", "Primitives", "SystemIO", "Workloads"],
-            swiftSettings: small),
-        .target(
-            name: "ConfigFiles",
-            dependencies: [
-                "HostSupport", "Identity", "Primitives", "SidecarProtocol", "Workloads",
-                .product(name: "Yams", package: "Yams"),
-            ], swiftSettings: small),
-        .target(
-            name: "HostClient",
-            dependencies: [
-                "Applications", "CLinuxShims", "ConfigFiles", "HostSupport", "Identity", "Placement",
-                "Primitives", "SidecarProtocol", "SystemIO", "Workloads",
-            ], swiftSettings: small),
-        .target(
-            name: "Images",
-            dependencies: [
-                "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives", "SystemIO",
-                "Workloads",
-            ], swiftSettings: small),
-        .target(
-            name: "Sites",
-            dependencies: [
-                "Applications", "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement",
-                "Primitives", "SystemIO", "Workloads",
-            ], swiftSettings: small),
-        .target(
-            name: "Volumes",
-            dependencies: [
-                "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity",
-                "Images", "Placement", "Primitives", "SystemIO", "Workloads",
-            ], swiftSettings: small),
-        .target(
-            name: "Inspection",
-            dependencies: [
-                "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
-                "SidecarProtocol", "SystemIO", "Workloads",
-            ], swiftSettings: small),
-        .target(
-            name: "Agent",
-            dependencies: [
-                "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity", "Images", "Inspection",
-                "Placement", "Primitives", "SidecarProtocol", "Sites", "SystemIO", "Volumes", "Workloads",
-            ], swiftSettings: small),
-        .target(
-            name: "Deployments",
-            dependencies: [
-                "Applications", "CLinuxShims", "ConfigFiles", "HostClient", "HostSupport", "Identity",
-                "Images", "Placement", "Primitives", "SidecarProtocol", "Sites", "SystemIO", "Volumes",
-                "Workloads", .product(name: "Yams", package: "Yams"),
-            ], swiftSettings: small),
-        .target(
-            name: "MeshCommand",
-            dependencies: [
-                "Agent", "ConfigFiles", "Deployments", "HostClient", "HostSupport", "Identity", "Images",
-                "Inspection", "SidecarLogic", "Sites", "Volumes", "Workloads", "Applications", "Placement",
-                "Primitives", "ReplicatedState", "SidecarProtocol", "StateFiles",
-                "SystemIO", "CLinuxShims",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ], swiftSettings: small),
-
-        // The executables: mains of a few lines.
-        .executableTarget(
-            name: "mesh-launch", dependencies: ["Launcher"], swiftSettings: house,
-            linkerSettings: systemLibraries),
-        .executableTarget(
-            name: "mesh-sidecar", dependencies: ["Sidecar"], swiftSettings: house,
-            linkerSettings: systemLibraries),
-        .executableTarget(
-            name: "mesh-node", dependencies: ["Node"], swiftSettings: house, linkerSettings: systemLibraries),
-        .executableTarget(
-            name: "mesh-runner", dependencies: ["Runner"], swiftSettings: house,
-            linkerSettings: systemLibraries),
-        .executableTarget(
-            name: "mesh", dependencies: ["MeshCommand"], swiftSettings: house, linkerSettings: systemLibraries
-        ),
-
-        // Tests mirror the sources.
-        // The simulator: another shell over the core, on virtual time.
-        .target(
-            name: "Simulator",
-            dependencies: [
-                "Identity", "NodeLogic", "SidecarLogic", "Workloads", "Overlay", "Placement", "Primitives",
-                "ReplicatedState", "SidecarProtocol",
-            ],
-            path: "Tests/Simulation/Simulator",
-            swiftSettings: simulated),
-        .testTarget(
-            name: "SimulationTests",
-            dependencies: [
-                "Identity", "SidecarLogic", "Workloads", "Primitives", "ReplicatedState", "SidecarProtocol",
-                "Simulator",
-            ],
-            path: "Tests/Simulation/SimulationTests", swiftSettings: house),
-        // On its own, so that it is built and tried within moments.
-        .testTarget(
-            name: "PlacementTests",
-            dependencies: [
-                "Identity", "Workloads", "Placement", "Primitives", "SeededInput", "SidecarProtocol",
-                "Simulator",
-            ],
-            path: "Tests/Simulation/PlacementTests", swiftSettings: house),
-        .testTarget(
-            name: "RendezvousTests", dependencies: ["Primitives", "Rendezvous", "SeededInput"],
-            path: "Tests/Unit/RendezvousTests", swiftSettings: house),
-        // A node of the hash table behind a socket, among other programs' nodes: Tests/Conformance/RendezvousProbe/run.
-        .executableTarget(
-            name: "RendezvousProbe", dependencies: ["Primitives", "Rendezvous"],
-            path: "Tests/Conformance/RendezvousProbe", exclude: ["run", "strangers.py", "transmission.py"],
-            swiftSettings: house),
-        // Random input that is the same for the same seed.
-        .target(name: "SeededInput", path: "Tests/Support/SeededInput", swiftSettings: house),
-        .testTarget(
-            name: "PrimitivesTests", dependencies: ["Primitives", "SeededInput"],
-            path: "Tests/Unit/PrimitivesTests", swiftSettings: house),
-        .testTarget(
-            name: "SystemIOTests", dependencies: ["Primitives", "SidecarProtocol", "SystemIO"],
-            path: "Tests/Unit/SystemIOTests", swiftSettings: house),
-        .testTarget(
-            name: "SidecarProtocolTests",
-            dependencies: [
-                "Identity", "NodeLogic", "SidecarLogic", "Workloads", "SidecarProtocol", "Primitives",
-                "SeededInput", "CSodium",
-            ],
-            path: "Tests/Unit/SidecarProtocolTests", exclude: ["Transcripts"], swiftSettings: house),
-        .testTarget(
-            name: "ReplicatedStateTests", dependencies: ["ReplicatedState", "Primitives", "SeededInput"],
-            path: "Tests/Unit/ReplicatedStateTests", swiftSettings: house),
-        .testTarget(
-            name: "TransportTests",
-            dependencies: ["Identity", "Workloads", "Primitives", "SidecarProtocol", "SystemIO", "Transport"]
-                + nio,
-            path: "Tests/Process/TransportTests", swiftSettings: house),
-        .testTarget(
-            name: "SidecarTests",
-            dependencies: [
-                "Identity", "SidecarLogic", "Workloads", "Sidecar", "Primitives", "ReplicatedState",
-                "SidecarProtocol", "SystemIO", "Simulator",
-                "StateFiles",
-                "Transport", "CLinuxShims",
-                "mesh-sidecar",
-                .product(name: "NIOEmbedded", package: "swift-nio"),
-            ] + nio, path: "Tests/Process/SidecarTests", swiftSettings: house),
-        // The state server behind a socket, for what drives it from outside.
-        .executableTarget(
-            name: "StateProbe", dependencies: ["Primitives", "ReplicatedState"],
-            path: "Tests/Conformance/StateProbe",
-            exclude: ["compare.py", "generate.py"], swiftSettings: house),
-        // A policy of many rules, measured: Tests/Benchmarks/rules.
-        .executableTarget(
-            name: "PolicyProbe",
-            dependencies: ["Identity", "Workloads", "Primitives", "SidecarProtocol", "CLinuxShims"],
-            path: "Tests/Benchmarks/PolicyProbe",
-            swiftSettings: house),
-        // The simulator's world of replicas, measured: Tests/Benchmarks/simulation.
-        .executableTarget(
-            name: "ReplicaWorldProbe", dependencies: ["Primitives", "ReplicatedState", "Simulator"],
-            path: "Tests/Benchmarks/ReplicaWorldProbe", swiftSettings: house),
-        // Random histories of placement, and bursts: Tests/Benchmarks/placement.
-        .executableTarget(
-            name: "PlacementProbe",
-            dependencies: [
-                "Identity", "Workloads", "Placement", "Primitives", "SidecarProtocol", "Simulator",
-            ],
-            path: "Tests/Benchmarks/PlacementProbe", swiftSettings: house),
-        // How news spreads among up to a million nodes: Tests/Benchmarks/overlay.
-        .executableTarget(
-            name: "OverlayProbe", dependencies: ["Primitives", "Simulator"],
-            path: "Tests/Benchmarks/OverlayProbe",
-            swiftSettings: house),
-        .executableTarget(
-            name: "NodeTestClient",
-            dependencies: ["Identity", "Workloads", "Primitives", "SidecarProtocol", "SystemIO", "Transport"]
-                + nio,
-            path: "Tests/Process/NodeTestClient", swiftSettings: house),
-        .testTarget(
-            name: "NodeTests",
-            dependencies: [
-                "Identity", "NodeLogic", "Workloads", "Primitives", "SidecarProtocol", "Node", "Transport",
-                "mesh-node", "NodeTestClient",
-            ] + nio,
-            path: "Tests/Process/NodeTests", swiftSettings: house),
-        .testTarget(
-            name: "UserlandStackTests",
-            dependencies: [
-                "Identity", "SidecarLogic", "Workloads", "Sidecar", "Primitives", "SidecarProtocol",
-                "SystemIO", "Transport", "CLinuxShims",
-                "UserlandStackProbe",
-            ]
-                + nio,
-            path: "Tests/Process/UserlandStackTests", exclude: ["liar.py", "world.py"], swiftSettings: house),
-        // The stack's process and its sandbox, for the tests above.
-        .executableTarget(
-            name: "UserlandStackProbe", dependencies: ["Sidecar", "CLinuxShims", "UserlandStackAttack"],
-            path: "Tests/Process/UserlandStackProbe", swiftSettings: house),
-        .target(name: "UserlandStackAttack", path: "Tests/Process/UserlandStackAttack"),
-        // Honest handshakes beside a flood, for Tests/Benchmarks/handshake-flood.
-        .executableTarget(
-            name: "HandshakeProbe",
-            dependencies: ["Identity", "Workloads", "Primitives", "SidecarProtocol", "SystemIO", "Transport"]
-                + nio,
-            path: "Tests/Benchmarks/HandshakeProbe", swiftSettings: house),
-        // What each process may do, tried from inside.
-        .testTarget(
-            name: "ConfinementTests",
-            dependencies: ["Sidecar", "Node", "SystemIO", "CLinuxShims", "ConfinementProbe"],
-            path: "Tests/Process/ConfinementTests", swiftSettings: house),
-        .executableTarget(
-            name: "ConfinementProbe",
-            dependencies: ["Sidecar", "Node", "SystemIO", "CLinuxShims", "ConfinementAttack"],
-            path: "Tests/Process/ConfinementProbe", swiftSettings: house),
-        .target(
-            name: "ConfinementAttack", dependencies: ["CLinuxShims"], path: "Tests/Process/ConfinementAttack"),
-        // The rules of the house, as tests.
-        .testTarget(name: "TidyTests", path: "Tests/Unit/TidyTests", swiftSettings: house),
-        // The executable is built for the tests that run it.
-        .testTarget(
-            name: "LauncherTests",
-            dependencies: [
-                "Identity", "Workloads", "Launcher", "Primitives", "SidecarProtocol", "SystemIO",
-                "mesh-launch",
-            ],
-            path: "Tests/Process/LauncherTests", exclude: ["Fixtures"], swiftSettings: house),
-        .testTarget(
-            name: "ApplicationsTests",
-            dependencies: [
-                "Identity", "Workloads", "Applications", "Primitives", "SidecarProtocol", "SeededInput",
-                .product(name: "Yams", package: "Yams"),
-            ], path: "Tests/Unit/ApplicationsTests", swiftSettings: house),
-        .testTarget(
-            name: "RunnerTests",
-            dependencies: [
-                "Identity", "Workloads", "Placement", "Runner", "Primitives", "SeededInput",
-                "SidecarProtocol", "SystemIO",
-            ],
-            path: "Tests/Unit/RunnerTests", swiftSettings: house),
-        // The built executables with real programs.
-        .testTarget(
-            name: "MeshTests", dependencies: ["Simulator"],
-            path: "Tests/EndToEnd/MeshTests",
-            exclude: [
-                "Control/otlp-collector.py", "Control/browse.py", "Datapaths/probe-client.py",
-                "Datapaths/probe-server.py",
-            ],
-            swiftSettings: house),
-        .testTarget(
-            name: "MeshCommandTests",
-            dependencies: [
-                "Agent", "ConfigFiles", "Deployments", "HostClient", "HostSupport", "Identity", "Images",
-                "Inspection", "Sites", "Volumes", "Workloads", "Applications", "MeshCommand", "Primitives",
-                "ReplicatedState", "SeededInput",
-                "SidecarProtocol", "SystemIO", "Simulator",
-                .product(name: "ArgumentParser", package: "swift-argument-parser"),
-            ],
-            path: "Tests/Unit/MeshCommandTests",
-            exclude: ["Snapshots/help.txt", "Compose/compose-config.py"], swiftSettings: house),
-    ]
+    targets: productTargets + [commandDependencies] + chosen(among: testTargets)
 )
-
-/// `Scripts/build` leaves the tests' own programs out, and compiles the modules of all five executables side by side.
-if Context.environment["MESH_BUILD_PRODUCTS"] == "1" {
-    package.targets.removeAll { $0.isTest || $0.path?.hasPrefix("Tests/") == true }
-    package.targets.append(
-        .target(
-            name: "CommandDependencies",
-            dependencies: package.targets.first { $0.name == "MeshCommand" }?.dependencies ?? [],
-            path: "Scripts/CommandDependencies"))
-}

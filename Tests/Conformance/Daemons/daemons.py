@@ -105,5 +105,5 @@ DAEMONS = [
                echo '<?php echo "hello from PHP";' >/srv/greeting.php"""),
 ]
 
-# Of the packages that `make test` needs anyway.
+# Of the packages that `make test-all` needs anyway.
 BRIEF = ["nginx", "redis-server", "memcached", "mosquitto", "postgresql"]

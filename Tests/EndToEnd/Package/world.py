@@ -64,7 +64,7 @@ class World:
             raise Unavailable("only root can boot one")
         for tool in ("mmdebstrap", "unshare", "nsenter"):
             if not shutil.which(tool):
-                raise Unavailable(f"there is no {tool} (Scripts/dependencies test)")
+                raise Unavailable(f"there is no {tool} (Scripts/dependencies test-all)")
         unified = next((path for path in ("/sys/fs/cgroup/unified", "/sys/fs/cgroup")
                         if os.path.exists(path + "/cgroup.procs") and os.access(path, os.W_OK)), None)
         if not unified:

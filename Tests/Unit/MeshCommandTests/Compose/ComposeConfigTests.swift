@@ -31,7 +31,7 @@ struct ComposeConfigTests {
         let files = ComposeCorpusTests.files
         guard !files.isEmpty else { return }
         guard FileManager.default.fileExists(atPath: "/usr/lib/python3/dist-packages/compose") else {
-            return print("SKIPPED: docker-compose isn't installed: Scripts/dependencies test brings it")
+            return print("SKIPPED: docker-compose isn't installed: Scripts/dependencies test-all brings it")
         }
         let orders = try files.map { path -> (path: String, variables: [String: String]) in
             let text = try String(contentsOfFile: path, encoding: .utf8)

@@ -1,0 +1,106 @@
+# Runs the parts of Scripts/test, and records their results in the directory $results for Scripts/test-summary:
+#
+#   times      a line for each part, which ends with FAILED where it failed
+#   counts     lines of "PASSED FAILED"
+#   failures   the names of failed tests; `reasons` has their first issues
+#   skips      a line for each skip, with its reason
+#   PART.log   each part's output
+# shellcheck shell=bash disable=SC2154
+
+# The commands of the current lane begin with these words.
+priority=()
+# The process of the second lane.
+lane=""
+
+end_tree() {
+    local pid children
+    for pid in "$@"; do
+        children=$(cat /proc/"$pid"/task/*/children 2>/dev/null || pgrep -P "$pid")
+        kill "$pid" 2>/dev/null
+        # shellcheck disable=SC2086
+        end_tree $children
+    done
+}
+
+count() { echo "$1 $2" >>"$results/counts"; }
+
+# part NAME FUNCTION ARGUMENT…: runs the function with $log set, and records its time and its skips.
+part() {
+    local name=$1 begun=$SECONDS code=0 log
+    shift
+    log=$results/$(printf %s "$name" | tr -cs 'A-Za-z0-9' -).log
+    : >"$log"
+    printf '\n== %s\n' "$name"
+    "$@" || code=$?
+    # Tests and scripts print the first form. Swift Testing prints the second for `.enabled(if:)`.
+    sed -nE 's/.*SKIPPED: //p; s/^[^[:alnum:]]*Test (".*"|[^ ]+) skipped(: "(.*)"|\.)$/\1: \3/p' "$log" >>"$results/skips"
+    [ ${#priority[@]} = 0 ] || name+=" (beside)"
+    printf '%6d s  %-46s %s\n' $((SECONDS - begun)) "$name" "$([ $code = 0 ] || echo FAILED)" >>"$results/times"
+    return "$code"
+}
+
+# beside FUNCTION: runs it in the second lane, which gets a processor only while the first one waits. `collect` shows its output.
+beside() {
+    (
+        priority=(Scripts/when-idle)
+        "$1"
+        exit 0
+    ) >"$scratch/beside" 2>&1 &
+    lane=$!
+}
+
+collect() {
+    wait "$lane" || echo "          the second lane FAILED" >>"$results/times"
+    lane=""
+    cat "$scratch/beside"
+}
+
+# logged COMMAND…: runs it at the lane's priority, and adds its output to the part's log.
+logged() { "${priority[@]}" "$@" 2>&1 | tee -a "$log"; }
+
+# counted NAME COMMAND…: also adds up what its line `NAME: N passed, N failed` says.
+counted() {
+    local name=$1 code=0 passed failed
+    shift
+    logged "$@" || code=$?
+    read -r passed failed < <(sed -nE "s/^$name: ([0-9]+) passed, ([0-9]+) failed.*/\1 \2/p" "$log") || {
+        echo "error: $name ended before its summary" | tee -a "$results/reasons"
+        passed=0 failed=1 code=1
+    }
+    count "$passed" "$failed"
+    return "$code"
+}
+
+# The names of the tests whose lines in the part's log go on with this pattern.
+test_names() {
+    sed -nE "/^[^[:alnum:]]*Test (run|case) /d; s/ with [0-9]+ test cases? / /; s/^[^[:alnum:]]*Test (\".*\"|[^ ]+) $1.*/\1/p" "$log"
+}
+
+# swift_tests OPTION…: runs tests once, by the options of Scripts/run-tests, and adds up what Swift Testing says of them.
+swift_tests() {
+    local code=0 total failed skipped
+    # The tests' own output is buffered, and would arrive in the middle of Swift Testing's lines.
+    "${priority[@]}" Scripts/run-tests "$@" 2>&1 >"$log.out" | sed -uE 's/\x1b\[[0-9;]*m//g' | tee -a "$log" |
+        sed -uE '/^[^[:alnum:]]*(Test|Suite) .* started\.$/d' || code=$?
+    tee -a "$log" <"$log.out"
+    rm "$log.out"
+    test_names 'failed after ' >>"$results/failures"
+    grep -a -A 8 'recorded an issue' "$log" | cut -c 1-500 | head -n 60 >>"$results/reasons"
+    failed=$(test_names 'failed after ' | wc -l)
+    skipped=$(test_names '(skipped[:.]|was cancelled after )' | wc -l)
+    total=$(sed -nE 's/.*Test run with ([0-9]+) tests?.*/\1/p' "$log" | tail -n 1)
+    if [ "${total:-0}" = 0 ]; then
+        case $code in
+        69) echo "error: no test matches: $*" ;;
+        124) echo "error: the test run took more than $MESH_TEST_MINUTES minutes" ;;
+        *) echo "error: the test run ended before its summary, with the exit code $code" ;;
+        esac >>"$results/reasons"
+        test_names 'started\.' | grep -vxFf <(test_names '(passed|failed|was cancelled) after ') | head -n 20 |
+            sed 's/^/not finished: /' >>"$results/reasons"
+        count "$(test_names 'passed after ' | wc -l)" $((failed + 1))
+        return 1
+    fi
+    [ $code = 0 ] || [ "$failed" != 0 ] || failed=1
+    count $((total - failed - skipped)) "$failed"
+    return "$code"
+}
