@@ -207,6 +207,13 @@ let testTargets: [Target] = [
     support("Support/SeededInput", []),
 
     tests("Unit/TidyTests", []),
+    tests("Unit/WorkloadsTests", ["Identity", "Primitives", "SeededInput", "Workloads"]),
+    tests(
+        "Unit/VolumesTests",
+        [
+            "ConfigFiles", "HostClient", "HostSupport", "Identity", "Placement", "Primitives", "SeededInput",
+            "SystemIO", "Volumes", "Workloads",
+        ]),
     tests("Unit/PrimitivesTests", ["Primitives", "SeededInput"]),
     tests("Unit/ReplicatedStateTests", ["Primitives", "ReplicatedState", "SeededInput"]),
     tests("Unit/RendezvousTests", ["Primitives", "Rendezvous", "SeededInput"]),
@@ -228,7 +235,7 @@ let testTargets: [Target] = [
         [
             "Agent", "Applications", "CLinuxShims", "ConfigFiles", "Deployments", "HostClient", "HostSupport",
             "Identity", "Images", "Inspection", "MeshCommand", "Placement", "Primitives", "SeededInput",
-            "SidecarProtocol", "Simulator", "Sites", "SystemIO", "Volumes", "Workloads", argumentParser,
+            "SidecarProtocol", "Simulator", "Sites", "Workloads", argumentParser,
         ], exclude: ["Snapshots/help.txt", "Compose/compose-config.py"]),
 
     support(
