@@ -38,7 +38,7 @@ package struct ImageSource {
     package func copy(into layout: String, options: [String] = []) throws(Complaint) {
         if let domain { return try domain.copy(title, into: layout) }
         let isShown = isatty(STDERR_FILENO) == 1
-        if isShown { StandardError.write("\(title)\n") }
+        if isShown { Notices.send("\(title)\n") }
         var last = ""
         var since = monotonicMilliseconds()
         var hasStalled = false

@@ -138,7 +138,7 @@ package struct ImageStore {
         let place = paths.imageTree(image)
         guard FileStatus(place) == nil else { return }
         if image.hasOneOwner {
-            StandardError.write(
+            Notices.send(
                 "mesh: all files of \(image.title) will belong to you, since no ids are set aside for you; programs that "
                     + "become other users can't run. As root: "
                     + "usermod --add-subuids 100000-165535 --add-subgids 100000-165535 USER, and pull it again\n"

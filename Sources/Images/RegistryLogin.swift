@@ -8,35 +8,9 @@ package struct RegistryLogin {
     let user: String
     let password: String
 
-    /// Asks for the password on the terminal, or reads a line of standard input.
-    package init(asking user: String) throws(Complaint) {
+    package init(user: String, password: String) {
         self.user = user
-        guard isatty(STDIN_FILENO) == 1 else {
-            password = try RegistryLogin.line(of: try FileContent.standardInput(atMost: 4_096))
-            return
-        }
-        StandardError.write("Password of \(user): ")
-        var mode = termios()
-        tcgetattr(STDIN_FILENO, &mode)
-        var silent = mode
-        silent.c_lflag &= ~tcflag_t(ECHO)
-        tcsetattr(STDIN_FILENO, TCSAFLUSH, &silent)
-        defer {
-            tcsetattr(STDIN_FILENO, TCSAFLUSH, &mode)
-            StandardError.write("\n")
-        }
-        var typed = [UInt8](repeating: 0, count: 4_096)
-        let count = read(STDIN_FILENO, &typed, typed.count)
-        password = try RegistryLogin.line(of: Array(typed.prefix(max(0, count))))
-    }
-
-    private static func line(of bytes: [UInt8]) throws(Complaint) -> String {
-        let line = bytes.prefix { $0 != UInt8(ascii: "\n") && $0 != UInt8(ascii: "\r") }
-        guard !line.isEmpty else {
-            throw Complaint(
-                "there is no password", fix: "type it, or give it on standard input", exitCode: 64)
-        }
-        return String(decoding: line, as: UTF8.self)
+        self.password = password
     }
 
     /// In the form of docker's own file.

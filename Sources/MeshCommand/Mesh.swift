@@ -15,6 +15,10 @@ import Workloads
 package enum MeshProcess {
     /// Runs the verb that the arguments name, and ends the process.
     package static func run() -> Never {
+        Notices.deliver(to: StandardError.write, during: dispatch)
+    }
+
+    private static func dispatch() -> Never {
         if CommandLine.arguments.dropFirst().first == StateRelayProgram.verb {
             StateRelay.run(Array(CommandLine.arguments.dropFirst(2)))
         }

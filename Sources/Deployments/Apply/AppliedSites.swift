@@ -61,7 +61,7 @@ package enum AppliedSites {
     private static func refuse(_ workload: AppliedWorkload, _ what: String, fix: String) throws {
         let complaint = Complaint("\(workload.spec.workload): \(what)", fix: fix, exitCode: 2)
         guard workload.hasIngress else { throw complaint }
-        StandardError.write("note: a rule of an Ingress isn't served: \(complaint)\n")
+        Notices.send("note: a rule of an Ingress isn't served: \(complaint)\n")
     }
 
     private static func completed(_ given: Site, of workload: AppliedWorkload, _ paths: MeshPaths) throws
@@ -182,12 +182,12 @@ package enum AppliedSites {
         if let unseen = networks.first(where: {
             ($0.address.v4 ?? 0x7F00_0001) >> 24 == 127
         }) {
-            StandardError.write(
+            Notices.send(
                 "note: from: \(unseen) lets nobody in, since sites don't see addresses of IPv6 or the loopback\n"
             )
         }
         for (host, why) in report.status?.others.sorted(by: { $0.key < $1.key }) ?? [] {
-            StandardError.write(Table.visible("note: \(host) doesn't serve all sites: \(why)") + "\n")
+            Notices.send(Table.visible("note: \(host) doesn't serve all sites: \(why)") + "\n")
         }
     }
 }

@@ -24,7 +24,7 @@ extension ImageStore {
     }
 
     func warnOfStale(_ name: ImageName, _ error: Complaint) {
-        StandardError.write(
+        Notices.send(
             "mesh: \(name.familiar) can't be fetched again, and the one that is here is used: \(error.what)\n"
         )
     }

@@ -55,13 +55,13 @@ struct ImageBuilds {
         } else if let file = order.dockerfile {
             options += ["--file", file]
         }
-        StandardError.write("mesh: builds \(name.familiar)\n")
+        Notices.send("mesh: builds \(name.familiar)\n")
         let built = try buildah.build(order.context, options, as: name)
         guard built.hasSucceeded else {
             let said =
                 String(decoding: built.output, as: UTF8.self).lines.suffix(10)
                 + built.complaints.lines.suffix(20).dropLast()
-            StandardError.write(said.filter { !$0.isEmpty }.map { Table.visible(String($0)) + "\n" }.joined())
+            Notices.send(said.filter { !$0.isEmpty }.map { Table.visible(String($0)) + "\n" }.joined())
             throw Complaint(
                 "\(place) can't be built: " + ImageTrouble.lastWords(built.complaints),
                 fix: dockerfile?.hereDocumentLine.map {

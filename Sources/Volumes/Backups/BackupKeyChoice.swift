@@ -41,11 +41,11 @@ package struct BackupKeyChoice {
         try key.keep(for: spec.volumes, paths)
         others.append(spec)
         if let shared {
-            StandardError.write(
+            Notices.send(
                 "mesh: the backups of \(spec.workload) share their place, and so their key, with \(shared.owner)\n"
             )
         } else if known == nil {
-            StandardError.write(
+            Notices.send(
                 "mesh: the backups of \(spec.workload) have a new key, which is shown only now. Keep it away from these hosts: no"
                     + " backup can be read without it.\n  RESTIC_PASSWORD=\(key.text)\n")
         }

@@ -113,7 +113,7 @@ package struct LostHome {
                 if let held = move.held {
                     let notice =
                         "\(move.group.title): the copy on \(move.home) is \(held.age) old, and later writes are missing"
-                    StandardError.write(Table.visible("mesh: \(notice)") + "\n")
+                    Notices.send(Table.visible("mesh: \(notice)") + "\n")
                     try LostHome.adopt(held, of: move.group, on: move.home, hosts.runner.paths, tries: 4)
                 }
                 try move.group.rehome(on: move.home, hosts)
@@ -149,11 +149,11 @@ package struct LostHome {
         guard let hosts = DomainHosts.ofVolumes(paths), hosts.key != nil else { return "" }
         do {
             let (begun, failures) = try LostHome(host, empty: [], accepted: [], hosts).carryOut(hosts)
-            StandardError.write(failures)
+            Notices.send(failures)
             let waiting = try WaitingWork.all(hosts).filter { $0.home == host }
             return begun.map { Table.visible($0) + "\n" }.joined() + waiting.map(\.text).joined()
         } catch {
-            StandardError.write(
+            Notices.send(
                 Table.visible("mesh: \(Complaint(error).what); try mesh hosts drain \(host) --off") + "\n")
             return ""
         }
