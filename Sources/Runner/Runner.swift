@@ -64,7 +64,9 @@ final class Runner {
     var relay: UInt64?
     var sources: [UInt64: Source] = [:]
     private var lastToken: UInt64 = 0
+    /// Open connections, those of watchers included.
     private var clients = 0
+    var watchers = Watchers<WatchedState>()
     var instances: InstanceSearch
     var volumeUses: VolumeUses
     private var hostAgent = HostAgentProcess()
@@ -135,6 +137,7 @@ final class Runner {
             killLateEndings(at: MonotonicTime.current())
             tendHistory(at: MonotonicTime.current())
             hostAgent.tend(own, placing, launch, at: MonotonicTime.current())
+            notifyWatchers()
             if isEnding || isClosing && !keeper.kept.values.contains(where: \.phase.isEnding) { return }
             if isIdle(at: MonotonicTime.current()) { return }
             let patience = timeout()
@@ -403,7 +406,7 @@ final class Runner {
 
     private func accept() {
         guard let client = ClientConnection.accept(from: listener) else { return }
-        guard clients < Limits.runnerClientsMaximum else {
+        guard clients - watchers.count < Limits.runnerClientsMaximum else {
             close(client.socket)
             return
         }
@@ -417,6 +420,7 @@ final class Runner {
             sources[token] = nil
             close(client.socket)
             clients -= 1
+            watchers.remove(token)
             if relay == token {
                 relay = nil
                 placing?.store?.leave()
@@ -434,8 +438,14 @@ final class Runner {
             placing?.enterStore()
         case .told(let key, let value):
             if relay == token { placing?.hear(key, value, at: MonotonicTime.current(), log) }
+        case .watch(let revision):
+            return watchers.add(token, after: revision)
+                || client.send(
+                    .refused("\(watchers.count) clients watch the runner already", fix: "try again later"))
         default:
             history.client = client.socket
+            // The answer may show a state that is gone by the end of this turn of the loop.
+            defer { notifyWatchers() }
             return client.send(answer(request))
         }
         return true

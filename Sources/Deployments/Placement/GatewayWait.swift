@@ -1,6 +1,5 @@
 // Waiting until the hosts' gateways have opened or closed the ports of an order.
 
-import Glibc
 import HostClient
 import HostSupport
 import Identity
@@ -35,8 +34,9 @@ package struct GatewayWait {
 
     private func failureElsewhere(of spec: WorkloadSpec) throws(Complaint) -> DomainHosts.Outcome? {
         let (begin, own) = (monotonicMilliseconds(), try hosts.placed().host)
-        var refusedSince = begin
-        while true {
+        var refusedSince: Int?
+        var failure: DomainHosts.Outcome?
+        try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(Complaint) in
             let (all, now) = (try hosts.all(), monotonicMilliseconds())
             let waiting = all.filter { $0.isAlive && $0.hostStatus.host != own }.lazy.compactMap { host in
                 host.hostStatus.details.ports.flatMap { state(of: spec, in: $0, on: host.hostStatus.host) }
@@ -44,35 +44,39 @@ package struct GatewayWait {
                         (host.hostStatus, $0)
                     }
             }
-            guard let (host, port) = waiting.first else { return nil }
+            guard let (host, port) = waiting.first else { return true }
             let isLate = now - begin > GatewayWait.patienceMilliseconds
             // An instance that ends there may still have the port.
             if case .refused(let what, let fix) = port,
                 isLate || !host.claims.values.contains(where: { $0.standing == .ending })
             {
+                let since: Int = refusedSince ?? now
+                refusedSince = since
                 // That host looks each second.
-                if isLate || now - refusedSince > 2 * GatewayWait.retryMilliseconds {
-                    return .failed("runs, but " + what, fix: "on \(host.host): \(fix)")
+                if isLate || now - since > 2 * GatewayWait.retryMilliseconds {
+                    failure = .failed("runs, but " + what, fix: "on \(host.host): \(fix)")
                 }
             } else if isLate {
-                return .failed(
+                failure = .failed(
                     "runs, but the gateway of \(host.host) doesn't open its ports",
                     fix: "see mesh ps and mesh check there")
             } else {
-                refusedSince = now
+                refusedSince = nil
             }
-            usleep(20_000)
+            return failure != nil
         }
+        return failure
     }
 
     private func failureHere(of spec: WorkloadSpec) throws(Complaint) -> DomainHosts.Outcome? {
         let begin = monotonicMilliseconds()
         var refusedSince = begin
-        while true {
+        var failure: DomainHosts.Outcome?
+        try hosts.runner.wait(deadline: nil, recheck: RunnerClient.sidecarRecheck) { () throws(Complaint) in
             let (rows, now) = (try hosts.runner.list(), monotonicMilliseconds())
             let gateway = rows.first { $0.workload == .gateway }
             guard let waiting = state(of: spec, in: published(by: gateway), on: "this host") else {
-                return nil
+                return true
             }
             // Its former door or instance may still have the port.
             let isPassing = rows.contains {
@@ -80,32 +84,32 @@ package struct GatewayWait {
             }
             let isLate = now - begin > GatewayWait.patienceMilliseconds
             if case .refused(let what, let fix) = waiting, !isPassing || isLate {
-                guard isLate || now - refusedSince > GatewayWait.retryMilliseconds else {
-                    usleep(50_000)
-                    continue
-                }
-                return .failed("runs, but " + what, fix: fix)
+                guard isLate || now - refusedSince > GatewayWait.retryMilliseconds else { return false }
+                failure = .failed("runs, but " + what, fix: fix)
+                return true
             }
             if isLate || gateway?.state == .waiting && gateway?.restarts ?? 0 > 2 {
                 let end = gateway.flatMap { $0.lastEnd.isEmpty ? nil : ": it ended with \($0.lastEnd)" }
-                return .failed(
+                failure = .failed(
                     "runs, but this host's gateway doesn't open its ports" + (end ?? ""),
                     fix: "see mesh status \(WorkloadName.gateway), and mesh check")
             }
             refusedSince = now
-            usleep(10_000)
+            return failure != nil
         }
+        return failure
     }
 
     /// Until the ports of workloads that have ended are free for others.
     package func untilClosed(_ names: [WorkloadName]) throws(Complaint) {
-        let begin = monotonicMilliseconds()
-        while monotonicMilliseconds() - begin < 2 * GatewayWait.retryMilliseconds,
-            let gateway = try hosts.runner.list().first(where: { $0.workload == .gateway }),
-            gateway.state == .ending
-                || published(by: gateway).contains(where: { $0.line.callee.map(names.contains) == true })
-        {
-            usleep(10_000)
+        let deadline = monotonicMilliseconds() + 2 * GatewayWait.retryMilliseconds
+        try hosts.runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) {
+            () throws(Complaint) in
+            guard let gateway = try hosts.runner.list().first(where: { $0.workload == .gateway }) else {
+                return true
+            }
+            return gateway.state != .ending
+                && !published(by: gateway).contains { $0.line.callee.map(names.contains) == true }
         }
     }
 

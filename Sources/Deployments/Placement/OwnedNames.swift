@@ -138,14 +138,14 @@ package struct OwnedNames {
     /// Whether this host would know of it if the domain ran something.
     private func knowsDomain() throws(Complaint) -> Bool {
         let begin = monotonicMilliseconds()
-        while true {
+        return try hosts.runner.wait(recheck: RunnerClient.clockRecheck) { () throws(Complaint) -> Bool? in
             let all = try hosts.all()
             if try hosts.placed().isHeard, all.count > 1 { return ExclusiveHome.isMajority(of: all) }
             let others = ((try? NodeQuestion.hosts(hosts.runner.paths)) ?? []).filter { !$0.isOwn }
             guard others.contains(where: \.isHere) else { return false }
             // They are there, and take no part in deciding what runs.
             if monotonicMilliseconds() - begin > OwnedNames.patienceMilliseconds { return true }
-            usleep(50_000)
+            return nil
         }
     }
 

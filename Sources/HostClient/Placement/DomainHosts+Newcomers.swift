@@ -1,6 +1,5 @@
 // Hosts that have just joined. Their nodes are connected when `mesh join` returns, and their first statuses follow later.
 
-import Glibc
 import HostSupport
 import Identity
 import Placement
@@ -14,15 +13,19 @@ extension DomainHosts {
         guard scope == .domain else { return }
         let begin = monotonicMilliseconds()
         var isTold = false
-        while case let names = try silentNewHosts(), !names.isEmpty {
+        // The node knows which hosts are new, and doesn't report changes.
+        try runner.wait(
+            deadline: begin + DomainHosts.beginningMilliseconds, recheck: RunnerClient.clockRecheck
+        ) { () throws(Complaint) in
+            let names = try silentNewHosts()
+            if names.isEmpty { return true }
             let duration = monotonicMilliseconds() - begin
-            guard duration < DomainHosts.beginningMilliseconds else { return }
             if duration > DomainHosts.silentMilliseconds, !isTold {
                 isTold = true
                 StandardError.write(
                     "mesh: waiting for the first status of \(names.joined(separator: ", "))\n")
             }
-            usleep(50_000)
+            return false
         }
     }
 

@@ -1,6 +1,5 @@
 // Waiting until the hosts have followed an order, or until it is clear that they won't.
 
-import Glibc
 import HostSupport
 import Identity
 import Placement
@@ -26,8 +25,7 @@ extension DomainHosts {
     ) throws(Complaint) -> Outcome {
         let begin = monotonicMilliseconds()
         var (version, isTold) = (version, false)
-        while true {
-            let asked = monotonicMilliseconds()
+        return try runner.wait(recheck: RunnerClient.clockRecheck) { () throws(Complaint) -> Outcome? in
             let view = try view()
             version = version ?? view.specs[name]?.version
             guard view.specs[name]?.version == version else { return try replaced(name, version) }
@@ -51,8 +49,7 @@ extension DomainHosts {
                 }
                 StandardError.write("mesh: \(name) \(Table.visible(says ?? "is being started"))\n")
             }
-            // The runner has other things to do in a large domain.
-            usleep(UInt32(clamping: min(200, max(10, monotonicMilliseconds() - asked)) * 1_000))
+            return nil
         }
     }
 
@@ -60,11 +57,12 @@ extension DomainHosts {
     private func replaced(_ name: WorkloadName, _ version: UInt64?) throws(Complaint) -> Outcome {
         var found: (host: String, setback: Setback)?
         // Another host's status may come a moment after its order.
-        for _ in 0..<(scope == .host ? 1 : 100) where found == nil {
-            usleep(10_000)
+        try runner.wait(deadline: monotonicMilliseconds() + (scope == .host ? 10 : 1_000)) {
+            () throws(Complaint) in
             found = try view().setbacks.first { _, setback in
                 setback.workload == name && setback.version == version && setback.hasReplaced
             }
+            return found != nil
         }
         guard let (host, setback) = found else {
             return .failed(
@@ -85,10 +83,10 @@ extension DomainHosts {
 
     /// Until no living host has an instance of these.
     package func waitUntilEnded(_ names: [WorkloadName]) throws(Complaint) {
-        while try all().contains(where: { host in
-            host.isAlive && host.hostStatus.claims.keys.contains { names.contains($0.workload) }
-        }) {
-            usleep(10_000)
+        try runner.wait(deadline: nil) { () throws(Complaint) in
+            try !all().contains { host in
+                host.isAlive && host.hostStatus.claims.keys.contains { names.contains($0.workload) }
+            }
         }
     }
 

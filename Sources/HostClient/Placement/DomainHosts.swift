@@ -128,10 +128,9 @@ package struct DomainHosts {
 
     /// Until this host knows what the others say: a moment after it has begun to take part.
     package func waitUntilHeard() throws(Complaint) {
-        for _ in 0..<(DomainHosts.beginningMilliseconds / 10) {
-            if case .hosts(let hosts) = try ask(.hosts), !hosts.isEmpty { return try waitForOthers() }
-            usleep(10_000)
-        }
+        let deadline = monotonicMilliseconds() + DomainHosts.beginningMilliseconds
+        let isHeard = try runner.wait(deadline: deadline) { () throws(Complaint) in try !all().isEmpty }
+        if isHeard { return try waitForOthers() }
         throw Complaint(
             "this host's part of the domain's state doesn't begin",
             fix: "see mesh logs hosts, and mesh ps --wide")
@@ -155,11 +154,7 @@ package struct DomainHosts {
         guard hasJustBegun else { return }
         let expected = otherHosts().count(where: \.isHere)
         let deadline = monotonicMilliseconds() + 3_000
-        while try all().count <= expected,
-            monotonicMilliseconds() < deadline
-        {
-            usleep(20_000)
-        }
+        try runner.wait(deadline: deadline) { () throws(Complaint) in try all().count > expected }
     }
 
     /// This host's runner's, where it runs and takes part; nothing is started for it.

@@ -2,6 +2,7 @@
 
 import CLinuxShims
 import Glibc
+import SystemIO
 
 package struct FrameConnection: ~Copyable {
     package enum Reading: Equatable {
@@ -52,6 +53,11 @@ package struct FrameConnection: ~Copyable {
             guard count > 0 else { return }
             rest = rest.dropFirst(count)
         }
+    }
+
+    /// Whether a frame or the end has arrived within this time. Unlike a `receive` that times out, this consumes no bytes.
+    package func awaitInput(milliseconds: Int) -> Bool {
+        Poll.wait(for: .input(descriptor), milliseconds: milliseconds) == .ready
     }
 
     /// The next frame, within `seconds`.

@@ -65,22 +65,24 @@ struct SingleInstances {
     {
         let spec = StoredOrders.spec(of: before.workload, in: runner.paths)
         let deadline = monotonicMilliseconds() + Int(clamping: spec?.patience.milliseconds ?? 0) + 60_000
-        while monotonicMilliseconds() < deadline,
-            let now = try runner.list().first(where: { $0.slot == before.slot })
-        {
+        var failure: String? = "doesn't run again"
+        try runner.wait(deadline: deadline, recheck: RunnerClient.sidecarRecheck) { () throws(Complaint) in
+            guard let now = try runner.list().first(where: { $0.slot == before.slot }) else { return true }
             if now.state == .running, now.process != before.process,
                 let folder = Instance.folder(ofLauncher: now.process, in: runner.paths),
                 AdminClient.ask([(folder + "/" + MeshPaths.adminSocketName, .get("/status"))]).allSatisfy({
                     (try? $0.get()) != nil
                 })
             {
-                return nil
+                failure = nil
+                return true
             }
-            if now.restarts > before.restarts, now.state == .ended || now.state == .waiting {
-                return now.state == .ended ? nil : "has ended again: \(now.lastEnd)"
+            guard now.restarts > before.restarts, now.state == .ended || now.state == .waiting else {
+                return false
             }
-            usleep(20_000)
+            failure = now.state == .ended ? nil : "has ended again: \(now.lastEnd)"
+            return true
         }
-        return "doesn't run again"
+        return failure
     }
 }

@@ -79,7 +79,7 @@ struct Drain: Verb {
     private func waitForWork(_ hosts: DomainHosts) throws -> [String] {
         let begin = monotonicMilliseconds()
         var told: Set<String> = []
-        while true {
+        return try hosts.runner.wait(recheck: RunnerClient.clockRecheck) { () throws -> [String]? in
             let left = try HostDuty.left(on: host, hosts)
             if left.isEmpty { return [] }
             let view = try hosts.view()
@@ -95,10 +95,7 @@ struct Drain: Verb {
                     || !view.answers(to: name).contains { $0.host != host && $0.isWilling }
             }
             guard stuck.count == left.count, hosts.scope == .host || monotonicMilliseconds() - begin > 5_000
-            else {
-                usleep(20_000)
-                continue
-            }
+            else { return nil }
             let reasons = stuck.map { name in
                 let says =
                     waits(name).map(\.wording)

@@ -81,10 +81,8 @@ extension HostDuty {
             .host(
                 name, duty: duty.rawValue, labels: try (former ?? HostDuty.hostStatus(of: name, hosts)).labels
             ))
-        var isDone = false
-        for _ in 0..<500 where !isDone {
-            isDone = try hosts.all().contains { $0.hostStatus.host == name && $0.hostStatus.duty == duty }
-            if !isDone { usleep(10_000) }
+        let isDone = try hosts.runner.wait(deadline: monotonicMilliseconds() + 5_000) {
+            try hosts.all().contains { $0.hostStatus.host == name && $0.hostStatus.duty == duty }
         }
         let text = isDone ? duty.rawValue : "doesn't answer, and hears of it once it does"
         return options.json

@@ -56,7 +56,7 @@ enum StandingOrders {
             let hosts = try? DomainHosts(runner, begins: true), (try? hosts.waitUntilHeard()) != nil
         else { return }
         let deadline = monotonicMilliseconds() + 5_000
-        while monotonicMilliseconds() < deadline, (try? hosts.all().count) ?? 0 < 2 { usleep(10_000) }
+        runner.wait(deadline: deadline) { (try? hosts.all().count) ?? 0 >= 2 }
     }
 
     /// Operators' keys that orders stand by, and that neither their certificates nor any host call a host's own.

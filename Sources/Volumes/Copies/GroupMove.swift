@@ -101,15 +101,16 @@ package struct GroupMove {
             try stop.stop(hosts)
             let patience = group.members.map { Int($0.spec.patience.milliseconds) }.max() ?? 0
             let deadline = monotonicMilliseconds() + patience + 30_000
-            while !group.claims(on: try HostDuty.hostStatus(of: group.home, hosts)).isEmpty {
+            let hasEnded = try hosts.runner.wait(deadline: deadline) {
+                if group.claims(on: try HostDuty.hostStatus(of: group.home, hosts)).isEmpty { return true }
                 guard try HostDuty.isAlive(group.home, hosts) else {
                     throw Complaint(
                         "\(group.title) stays on \(group.home): it doesn't answer", fix: "see mesh hosts")
                 }
-                guard monotonicMilliseconds() < deadline else {
-                    throw Complaint("\(group.title) doesn't end on \(group.home)", fix: "see mesh ps --wide")
-                }
-                usleep(10_000)
+                return false
+            }
+            guard hasEnded else {
+                throw Complaint("\(group.title) doesn't end on \(group.home)", fix: "see mesh ps --wide")
             }
             let time = try send(by: source, isLast: true)
             try Complaint.at(host) { try target.ask(.adopt(volume: group.volumes[0], time: time)) }

@@ -97,13 +97,17 @@ package enum ExclusiveHome {
         guard !spec.volumes.isEmpty else { return nil }
         let barred = all.filter { !spec.place.conditions.allSatisfy($0.hostStatus.meets) }.map(
             \.hostStatus.host)
-        let begin = monotonicMilliseconds()
-        while true {
+        let deadline = monotonicMilliseconds() + 3_000
+        var home: String?
+        try hosts.runner.wait(deadline: nil, recheck: RunnerClient.clockRecheck) { () throws(Complaint) in
             let copies = try hosts.copies(of: spec.volumes, home: former, try hosts.placed()).all
             // What a host had that nobody remembers is still its data.
             let isKnown = (all.map(\.hostStatus.host) + copies.map(\.host)).contains(former)
-            guard former.isEmpty || isKnown else { return former }
-            guard let newest = copies.first else { return nil }
+            guard former.isEmpty || isKnown else {
+                home = former
+                return true
+            }
+            guard let newest = copies.first else { return true }
             if let held = newest.held {
                 throw Complaint(
                     "the newest data of \(spec.workload) is a copy on \(newest.host), which is \(held.age) old",
@@ -112,17 +116,18 @@ package enum ExclusiveHome {
                 )
             }
             let equal = copies.filter { $0.held == nil && $0.usedAt == newest.usedAt }
-            if let fit = equal.first(where: { !barred.contains($0.host) }) { return fit.host }
+            home = equal.first { !barred.contains($0.host) }?.host
             // A copy that was just restored is told within a second.
-            guard monotonicMilliseconds() - begin < 3_000 else {
+            guard home != nil || monotonicMilliseconds() < deadline else {
                 throw Complaint(
                     "the data of \(spec.workload) is on \(newest.host), where its file doesn't let it run",
                     fix:
                         "let it, take the data along by mesh volume move \(spec.volumes[0]) HOST, and change the file then"
                 )
             }
-            usleep(100_000)
+            return home != nil
         }
+        return home
     }
 
     /// Whether enough hosts answer. Two halves of a domain that don't hear each other must not both begin one.

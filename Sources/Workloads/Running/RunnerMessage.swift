@@ -37,6 +37,9 @@ package enum RunnerRequest: Hashable, Sendable {
     case relay
     /// What stands there. An empty key: all that stood there at the beginning is told.
     case told(key: String, value: [UInt8])
+    /// Answered by `revision` once the runner's revision differs from this one, and so at once for 0. The revision rises with each
+    /// change of orders, hosts or instances. Runners up to 0.2.0 close the connection instead.
+    case watch(after: UInt64)
 }
 
 package enum RunnerAnswer: Hashable, Sendable {
@@ -51,6 +54,8 @@ package enum RunnerAnswer: Hashable, Sendable {
     case placed(PlacedList)
     /// Write this into the hosts' shared state; `beat` is only called out there.
     case tell(key: String, value: [UInt8])
+    /// The revision to name in the next `watch`.
+    case revision(UInt64)
 }
 
 package struct PlacedHost: Hashable, Sendable {
@@ -158,6 +163,7 @@ extension RunnerRequest {
             case .own(let request): .array([.unsigned(15), .bytes(request.encoded())])
             case .relay: .array([.unsigned(11)])
             case .placed: .array([.unsigned(14)])
+            case .watch(let revision): .array([.unsigned(16), .unsigned(revision)])
             case .told(let key, let value): .array([.unsigned(12), .text(key), .bytes(value)])
             }
         return item.encoded()
@@ -178,6 +184,9 @@ extension RunnerRequest {
         case (9, 1): self = .hosts
         case (11, 1): self = .relay
         case (14, 1): self = .placed
+        case (16, 2):
+            guard case .unsigned(let revision) = parts[1] else { throw .unexpected(field: "revision") }
+            self = .watch(after: revision)
         case (15, 2):
             // One level of it, whatever is sent.
             guard case .bytes(let inner) = parts[1], !inner.starts(with: [0x82, 15]) else {
@@ -226,6 +235,7 @@ extension RunnerAnswer {
                 ])
             case .tell(let key, let value): .array([.unsigned(7), .text(key), .bytes(value)])
             case .placed(let list): .array([.unsigned(8), list.item])
+            case .revision(let revision): .array([.unsigned(9), .unsigned(revision)])
             }
         return item.encoded()
     }
@@ -253,6 +263,9 @@ extension RunnerAnswer {
             }
             self = .tell(key: key, value: value)
         case (.unsigned(8), 2): self = .placed(try PlacedList(parts[1]))
+        case (.unsigned(9), 2):
+            guard case .unsigned(let revision) = parts[1] else { throw .unexpected(field: "revision") }
+            self = .revision(revision)
         default: throw .unexpected(field: "answer")
         }
     }

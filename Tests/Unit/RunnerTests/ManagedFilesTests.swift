@@ -118,7 +118,7 @@ import Workloads
             .order(InstanceSupervisorTests.name),
             .formerOrder(InstanceSupervisorTests.name), .hosts, .relay,
             .restart(Slot(InstanceSupervisorTests.name, 1)),
-            .told(key: "beat", value: [4]), .placed,
+            .told(key: "beat", value: [4]), .placed, .watch(after: 0), .watch(after: .max),
         ]
         for request in requests { #expect(try RunnerRequest(canonical: request.encoded()) == request) }
         var kept = ManagedWorkload(
@@ -134,7 +134,7 @@ import Workloads
         var list = PlacedList()
         (list.works, list.isHeard, list.formerHosts, list.host) = ([work], true, [[1]], "a")
         for answer in [
-            RunnerAnswer.placed(list), .placed(PlacedList()),
+            RunnerAnswer.placed(list), .placed(PlacedList()), .revision(7),
             RunnerAnswer.list([kept]), .done, .refused("no; not so", fix: "try again"), .order(nil),
             .order([1]),
             .hosts([PlacedHost(hostStatus: [1], isAlive: true)]),

@@ -1,0 +1,83 @@
+// Waiting for a condition on the runner's orders, hosts and instances.
+//
+// Theory of operation
+//
+//   The client learns the runner's revision, checks the condition, and asks for a later revision. A change during the check has
+//   raised the revision already, so none is missed. The watch has a connection of its own, because its answer may come at
+//   any time, and because a runner of 0.2.0 closes a connection at a request that it doesn't know.
+
+import Glibc
+import HostSupport
+import Identity
+import Primitives
+import SystemIO
+import Workloads
+
+extension RunnerClient {
+    /// Milliseconds between checks of a condition that also depends on the time, or on the node.
+    package static let clockRecheck: Int = 250
+    /// Milliseconds between checks of a condition that also depends on a sidecar's answer.
+    package static let sidecarRecheck: Int = 20
+
+    /// Checks a condition now, after each change at the runner, and at the deadline.
+    ///
+    /// - Parameters:
+    ///   - deadline: by `monotonicMilliseconds`.
+    ///   - recheck: the longest time between two checks, in milliseconds. The default serves to notice a runner that hangs.
+    /// - Returns: false if the deadline came first.
+    @discardableResult
+    package func wait<Failure: Error>(
+        deadline: Int?, recheck: Int = 10_000, until isMet: () throws(Failure) -> Bool
+    ) throws(Failure) -> Bool {
+        var watch: RevisionWatch?
+        while true {
+            let begin: Int = monotonicMilliseconds()
+            if try isMet() { return true }
+            if let deadline, begin >= deadline { return false }
+            let now: Int = monotonicMilliseconds()
+            // A large domain changes all the time, and its runner needs time for other work than these checks.
+            usleep(UInt32(min(200, max(10, now - begin))) * 1_000)
+            watch = watch ?? RevisionWatch(paths)
+            watch?.waitForChange(before: min(now + recheck, deadline ?? .max))
+        }
+    }
+
+    /// Waits for the first result of a check that keeps its own time.
+    package func wait<Value, Failure: Error>(recheck: Int, for check: () throws(Failure) -> Value?)
+        throws(Failure) -> Value
+    {
+        var result: Value?
+        try wait(deadline: nil, recheck: recheck) { () throws(Failure) in
+            result = try check()
+            return result != nil
+        }
+        guard let result else { preconditionFailure("a wait without a deadline has ended early") }
+        return result
+    }
+}
+
+/// A connection with one unanswered `RunnerRequest.watch`.
+private final class RevisionWatch {
+    /// Nil if the runner can't be watched: it is of an earlier release, has too many watchers, or has ended.
+    private var connection: FrameConnection?
+
+    init(_ paths: MeshPaths) {
+        connection = try? FrameConnection(
+            paths.runnerSocket, of: "runner", frameBytesMaximum: Limits.runnerFrameBytesMaximum)
+        connection?.send(RunnerRequest.watch(after: 0).encoded())
+    }
+
+    /// Returns at once if the runner can't be watched, so that the caller polls.
+    func waitForChange(before deadline: Int) {
+        guard connection?.awaitInput(milliseconds: max(0, deadline - monotonicMilliseconds())) == true else {
+            return
+        }
+        guard case .frame(let bytes)? = connection?.receive(within: 30),
+            case .revision(let revision)? = try? RunnerAnswer(canonical: bytes)
+        else {
+            connection = nil
+            return
+        }
+        connection?.send(RunnerRequest.watch(after: revision).encoded())
+    }
+}

@@ -1,0 +1,59 @@
+// The state that clients watch, and the runner's answers to them.
+
+import Glibc
+import Identity
+import Placement
+import Primitives
+import SystemIO
+import Workloads
+
+/// Everything that the runner's answers are made of, except durations.
+struct WatchedState: Equatable {
+    /// The values share their storage with the placer's, so comparing unchanged ones is cheap.
+    struct Scope: Equatable {
+        let orders: [String: [UInt8]]
+        let formerOrders: [String: [UInt8]]
+        let works: [WorkloadName: PlacedList.Work]
+        let hosts: [HostStatus]
+        let storedStatuses: [String: HostStatus]?
+        let earlierHosts: EarlierHosts
+        let livingHosts: [String]
+        let isHeard: Bool
+        let awaitsKeys: Bool
+
+        init(_ placing: Placing, at now: MonotonicTime) {
+            orders = placing.orders.mapValues(\.bytes)
+            formerOrders = placing.formerOrders
+            works = placing.works
+            hosts = placing.placer.allHosts
+            storedStatuses = placing.store?.statuses
+            earlierHosts = placing.facts.earlier
+            livingHosts = hosts.map(\.host).filter { placing.placer.isAlive($0, at: now) }
+            isHeard = placing.isHeard(at: now)
+            awaitsKeys = placing.awaitsKeys(at: now)
+        }
+    }
+
+    let instances: [ManagedWorkload]
+    let own: Scope
+    let domain: Scope?
+}
+
+extension Runner {
+    /// Answers the watchers whose revision has passed.
+    func notifyWatchers() {
+        for token in watchers.update(to: watchedState) {
+            guard case .client(let client)? = sources[token] else { continue }
+            if !client.send(.revision(watchers.revision)) { shutdown(client.socket, Int32(SHUT_RDWR)) }
+        }
+    }
+
+    private func watchedState() -> WatchedState {
+        let now = MonotonicTime.current()
+        var instances: [ManagedWorkload] = reports()
+        for index in instances.indices { instances[index].span = .seconds(0) }
+        return WatchedState(
+            instances: instances, own: WatchedState.Scope(own, at: now),
+            domain: placing.map { WatchedState.Scope($0, at: now) })
+    }
+}
