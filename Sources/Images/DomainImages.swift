@@ -55,7 +55,7 @@ package struct DomainImages {
                     try call.fetch(String(digest.dropFirst(7)), into: blobs)
                 }
                 try write(manifest, layout)
-                StandardError.write("mesh: \(title) comes from \(host)\n")
+                Notices.send("mesh: \(title) comes from \(host)\n")
                 return
             } catch { reasons.append("\(host): \(error.what)") }
         }

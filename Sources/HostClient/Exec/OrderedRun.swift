@@ -110,7 +110,7 @@ package struct OrderedRun {
     package static func end(_ end: End) -> Never {
         switch end {
         case .workload:
-            StandardError.write("mesh: the workload has ended, and the program with it\n")
+            Notices.send("mesh: the workload has ended, and the program with it\n")
             exit(128 + SIGKILL)
         case .program(let status):
             let signal = status & 0x7F
