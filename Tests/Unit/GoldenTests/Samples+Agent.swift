@@ -1,0 +1,72 @@
+// The messages between host agents, with the volumes' and the sites' formats that they carry.
+
+import HostSupport
+import Primitives
+
+@testable import HostClient
+@testable import Sites
+@testable import Volumes
+
+extension Samples {
+    mutating func addAgent() throws {
+        let messages: [HostMessage] = [
+            .renew(volume: "data", to: "b", isLast: true), .prepare(volume: "data"),
+            .adopt(volume: "data", time: 1), .adopt(volume: "data", time: 1, isLoss: true),
+            .hold(volume: "data", orders: [[1], [2]]), .drop(volume: "data"), .log(volume: "data"),
+            .key(volume: "data"), .repository(volume: "data", keyID: "ab12"), .sites([1]), .query([1]), .done,
+            .more, .blocks([[1, 2], [3]]), .renewed(hosts: ["b"], time: 1, pauseMilliseconds: 2),
+            .refused(what: "what", fix: "fix"), .bytes([1]),
+        ]
+        try add("host-message", messages)
+        try add(
+            "volume-offer", given.volumeRecords.map { HostMessage.offer($0, digest: [1], processor: "amd64") }
+        )
+        let kinds: [HostQuery.Kind] = [
+            .flows, .endedFlows, .refusals, .edges, .status, .ends, .logs, .watch, .top, .exec, .run,
+            .upgrade,
+        ]
+        let query = HostQuery(kind: .top, name: "shop/web", details: .object(["milliseconds": .number(500)]))
+        try add(
+            "host-query", [query] + kinds.map { HostQuery(kind: $0) }, write: \.encoded, read: HostQuery.init)
+        let indexes = bareAndFull(SnapshotIndex()) {
+            $0.entries = [.init(parent: nil, name: [100], node: 1), .init(parent: 0, name: [102], node: 2)]
+            $0.nodes[1] = .init(mode: 0o040_755)
+            $0.nodes[2] = .init(
+                mode: 0o100_644, user: 3, group: 4, modified: 5, size: 6,
+                content: filled(7, SnapshotIndex.hashBytes),
+                attributes: [.init(name: Array("user.a".utf8), value: [8])])
+        }
+        try add("snapshot-index", indexes)
+        let batches = bareAndFull(LogBatch(outcome: .partial)) {
+            $0.start = LogPosition(identity: [1], page: 8_192, snapshotTime: 2)
+            $0.time = 3
+            $0.pages = [filled(0, 8_192)]
+        }
+        try add("log-batch", batches)
+        let records = bareAndFull(SiteRecord(.certificate, "shop.example")) {
+            $0.rank = 1
+            $0.host = "a"
+            $0.time = 2
+            $0.key = "key"
+            $0.certificate = "chain"
+            $0.source = "acme"
+            $0.begin = 3
+            $0.end = 4
+            $0.failures = 5
+            $0.what = "what"
+            $0.fix = "fix"
+            $0.isForced = true
+        }
+        let exchanges: [SiteExchange.Message] = [
+            .init(),
+            .init(ranks: ["r": 1], records: records, awaited: "shop.example", hasLego: true, problem: "none"),
+        ]
+        try add(
+            "site-exchange", exchanges, by: \.records, write: { $0.encoded() },
+            read: { SiteExchange.Message($0) })
+    }
+}
+
+extension HostMessage: CanonicalFormat {}
+extension SnapshotIndex: CanonicalFormat {}
+extension LogBatch: CanonicalFormat {}

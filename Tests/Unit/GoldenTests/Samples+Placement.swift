@@ -1,0 +1,248 @@
+// The runner's protocol, and the contents of the domain's store: orders, host statuses, leases, alerts and history.
+
+import Primitives
+
+@testable import Identity
+@testable import Placement
+@testable import SidecarProtocol
+@testable import Workloads
+
+extension Fixtures {
+    var trust: OrderTrust { OrderTrust(bundle: bundle, revoked: []) }
+
+    /// With a single reader, since the order of several is arbitrary.
+    var sealing: OrderSealing {
+        with(OrderSealing(seed: filled(1))) { $0.use([ReaderKey(operatorKey, placement)!], trust, at: time) }
+    }
+
+    var rows: [ManagedWorkload] {
+        let row = ManagedWorkload(
+            workload: web, source: "shop.yaml", state: .running, process: 1, span: .seconds(2), restarts: 3,
+            lastEnd: "exit 1")
+        return bareAndFull(row) {
+            $0.health = .init(state: .unhealthy, reason: "slow")
+            $0.number = 4
+            $0.isPlaced = true
+            $0.nextRun = later
+            $0.isUnready = true
+            $0.scale = "busy"
+        }
+    }
+
+    var volumeRecords: [VolumeRecord] {
+        bareAndFull(VolumeRecord(volumes: ["data"], epoch: 1)) {
+            $0.source = "a"
+            $0.time = 2
+            $0.bytes = 3
+            $0.workloads = ["shop/db"]
+            $0.trouble = "full"
+            $0.backups.time = 4
+            $0.backups.trialTime = 5
+            $0.backups.foundTime = 6
+            $0.backups.startTime = 7
+            $0.backups.place = "/backups"
+            $0.backups.repository = "ab12"
+            $0.backups.isMade = true
+            $0.backups.trouble = "locked"
+            $0.sourceClock = 8
+            $0.ownClock = 9
+            $0.takeover = .init(source: "b", time: 10, copyAge: 11)
+        }
+    }
+}
+
+extension Samples {
+    mutating func addRunner() throws {
+        let given = given
+        let requests: [RunnerRequest] = [
+            .list, .keep([1], restarts: true), .forget(given.web), .restart(Slot(given.web, 2)), .takePart,
+            .place([1]), .order(given.web), .formerOrder(given.web), .orderAfter("key"), .placeFormer([1]),
+            .hosts, .placed, .own(.order(given.web)), .relay, .told(key: "key", value: [1]),
+        ]
+        try add("runner-request", requests)
+        let works = try bareAndFull(PlacedList.Work(given.web)) {
+            $0.source = "shop.yaml"
+            $0.version = 1
+            $0.place = try given.placeSettings()[2]
+            $0.needs = given.needs
+            $0.volumes = ["data"]
+        }
+        let lists = bareAndFull(PlacedList()) {
+            $0.host = "a"
+            $0.works = works
+            $0.isHeard = true
+            $0.formerHosts = [[1]]
+        }
+        let answers: [RunnerAnswer] = [
+            .list(given.rows), .done, .refused("what", fix: "fix"), .order(nil), .order([1]),
+            .hosts([PlacedHost(hostStatus: [1], isAlive: true)]), .placed(lists[0]), .placed(lists[1]),
+            .tell(key: "key", value: [1]),
+        ]
+        try add("runner-answer", answers)
+    }
+
+    mutating func addOrders() throws {
+        let given = given
+        let subjects: [PlacementOrder.Subject] = [
+            .run(try given.specs()[0], isStopped: true, turn: 2), .remove(given.web),
+            .host("a", duty: "drained", labels: ["disk": "ssd"]),
+        ]
+        try add(
+            "plain-order", subjects.map { PlacementOrder(domain: nil, issuedAt: given.time, subject: $0) },
+            write: { $0.unsigned() }, read: PlacementOrder.init(accepted:))
+        let orders = subjects.map {
+            PlacementOrder(domain: given.bundle.id, issuedAt: given.time, subject: $0)
+        }
+        let first = with(orders[0]) { $0.origin = .init(host: "a", after: nil) }
+        let second = try with(first) {
+            $0.subject = .run(try given.specs()[1], isStopped: false, turn: 3)
+            $0.origin = .init(host: "b", after: first)
+            $0.isPause = true
+        }
+        func signed(_ order: PlacementOrder) -> [UInt8] {
+            order.signed(by: given.operatorKey, certificate: given.placement)
+        }
+        try add("signed-order", orders + [first, second], write: signed, read: given.trust.read)
+        try add("sealed-order", [orders[0], second]) { order in
+            var sealing = given.sealing
+            return sealing.seal(signed(order), under: order.key)
+        } read: { bytes in
+            var sealing = given.sealing
+            return try sealing.open(bytes, under: first.key).map(given.trust.read)
+        }
+    }
+
+    mutating func addStatuses() throws {
+        let given = given
+        let origin = LeaseOrigin(host: "a", time: 1)
+        let term = LeaseTerm(epoch: 2, holder: "b")
+        let voters = LeaseVoters(hosts: ["a", "b", "c"], term: LeaseTerm(epoch: 1, holder: "a"), version: 3)
+        let leases = bareAndFull(LeaseStatus(LeaseRecord(origin))) {
+            $0.record.promise = term
+            $0.record.voters = voters
+            $0.isHeld = true
+            $0.lapsed = voters.term
+        }
+        let message = LeaseMessage(
+            kind: .init(rawValue: 1)!, sender: "c", origin: origin, term: term, voters: voters, run: 4,
+            time: given.now.monotonic)
+        try add("lease-message", [message], item: \.item, read: LeaseMessage.init)
+        let claims = bareAndFull(HostStatus.Assignment(epoch: 5, version: 6, standing: .starting)) {
+            $0.isOnTrial = true
+            $0.statedSigns = InstanceSigns(rawValue: 3)
+        }
+        let causes: [Setback.Cause] = [
+            .ended("e"), .unhealthy("u"), .overridden(by: "b"), .notUpdated("n"), .orphaned, .undone,
+        ]
+        let ports = try given.publications()
+        let statuses = bareAndFull(HostStatus(host: "a", begun: 1)) {
+            $0.number = 2
+            $0.duty = .drained
+            $0.capacity.memory = 3
+            $0.capacity.processors = 4
+            $0.labels = ["disk": "ssd"]
+            $0.volumes = ["data", "logs"]
+            $0.claims = [Slot(given.web): claims[0], Slot(given.web, 1): claims[1]]
+            $0.asks = [Slot(given.database): .init(host: "b", epoch: 7)]
+            $0.refusals = [given.web: .init(version: 8, reason: "no room")]
+            $0.counts = [given.web: .init(number: 9, reason: "busy")]
+            $0.setbacks = causes.map { Setback(given.web, version: 10, $0) }
+            $0.details.volumeTimes = ["data": 11]
+            $0.details.operates = ["*/*"]
+            $0.details.own = [given.database]
+            $0.details.copiesVolumes = true
+            $0.details.instances = given.rows.map { InstanceStatus($0, at: given.time, after: nil) }
+            $0.details.leases = [given.web: leases[0], given.database: leases[1]]
+            $0.details.pressure = HostPressure(.memory, isAcute: true)
+            $0.details.ports = [GatewayPort(ports[0], result: nil), GatewayPort(ports[1], result: 98)]
+        }
+        try add("host-status", statuses)
+        try add(
+            "sealed-host-status", [with(statuses[0]) { $0.setbacks = statuses[1].setbacks }],
+            write: { given.sealing.seal(status: $0) { _ in nil } }, read: { given.sealing.open(status: $0) })
+        try add("volume-record", given.volumeRecords, item: \.item, read: VolumeRecord.init)
+        let withVolumes = with(statuses[0]) {
+            $0.details.copiesVolumes = true
+            $0.details.volumeRecords = given.volumeRecords
+        }
+        try add("host-status-with-volumes", [withVolumes])
+    }
+
+    mutating func addAlerts() throws {
+        let given = given
+        let trouble = Trouble(.disk, "data", on: "a", "full")
+        try add(
+            "host-report", [HostReport(revision: 1, troubles: [trouble])], item: \.item, read: HostReport.init
+        )
+        let incidents = bareAndFull(Incident(origin: "b", number: 1, trouble, since: given.time)) {
+            $0.end = given.later
+            $0.doubtedLife = 2
+            $0.told = ["r": 3]
+        }
+        let receivers = bareAndFull(AlertReceiver(.mail, "smtp://mail.example")) {
+            $0.recipients = ["ops@example"]
+            $0.options = ["from": "mesh"]
+            $0.kinds = ["disk"]
+            $0.names = ["shop/*"]
+        }
+        try add(
+            "alert-message",
+            [
+                AlertMessage(incidents[0], isEnd: true, to: receivers[0], from: "a"),
+                with(AlertMessage(incidents[1], isEnd: false, to: receivers[1], from: "a")) {
+                    $0.isProbe = true
+                },
+            ])
+        let settings = bareAndFull(AlertSettings()) {
+            $0.receivers = receivers
+            $0.time = given.time
+        }
+        try add("alert-settings", settings)
+        // A ledger's members are private.
+        let duties = CBOR.map([.init(.text("r"), .array([.unsigned(2), .text("a")]))])
+        let ledger = AlertLedger(
+            .array([.array([incidents[0].item]), .map([.init(.text("b"), .unsigned(1))]), duties]))
+        let statuses = bareAndFull(AlertStatus()) {
+            $0.ledger = ledger
+            $0.revision = 1
+            $0.settingsTime = given.time
+            $0.senders = ["a"]
+            $0.behind = ["b"]
+            $0.troubles = [trouble]
+            $0.failures = ["r": "refused"]
+        }
+        try add("alert-status", statuses)
+        let manager = ManagerKey(given.operatorKey, given.placement, given.trust, at: given.time)!
+        let readers = [manager.seal.publicKey]
+        try add(
+            "manager-record", [settings[1]],
+            write: {
+                ManagerRecord.signed(
+                    by: manager, on: "a", revision: 1, $0, ledger, for: readers, seed: filled(1))
+            },
+            read: {
+                ManagerRecord(canonical: $0, given.trust, at: given.time)?.open(by: manager.seal)?.settings
+            })
+        let entries = bareAndFull(
+            HistoryEntry(.end, "shop/web", "exit 1", details: ["by": "a"], at: given.later)
+        ) {
+            $0.first = given.time
+            $0.count = 2
+            $0.instance = 3
+            $0.output = "panic"
+        }
+        try add("history", [HistoryPage(entries)])
+        try add(
+            "sealed-history", [entries],
+            write: { HistoryPage($0).shared(by: 1, for: readers, seed: filled(1)).encoded() },
+            read: { with(HistoryPage(canonical: $0)) { $0?.open(by: manager.seal) }?.entries })
+    }
+}
+
+extension RunnerRequest: CanonicalFormat {}
+extension RunnerAnswer: CanonicalFormat {}
+extension HostStatus: CanonicalFormat {}
+extension AlertMessage: CanonicalFormat {}
+extension AlertSettings: CanonicalFormat {}
+extension AlertStatus: CanonicalFormat {}
+extension HistoryPage: CanonicalFormat {}

@@ -1,0 +1,125 @@
+// Configs, specs and images, and the messages within a launch.
+
+import Primitives
+
+@testable import Identity
+@testable import Launcher
+@testable import SidecarProtocol
+@testable import Workloads
+
+extension Samples {
+    mutating func addWorkloads() throws {
+        let given = given
+        try add("config", given.configurations())
+        try add("spec", given.specs())
+        try add(
+            "spec-with-ignored-settings",
+            [with(given.specs()[0]) { $0.ignoredSettings = [ConfigurationError("what", fix: "fix")] }])
+        try add("placement-settings", given.placeSettings(), item: \.item, read: PlaceSettings.init)
+        try add(
+            "launch-flags", bareAndFull(LaunchFlags()) { $0.givesCommand = true },
+            write: { $0.encoded(of: given.web) }, read: LaunchFlags.init(canonical:))
+        let images = bareAndFull(StoredImage(name: "web:1", digest: "sha256:" + filled(1).hex)) {
+            $0.entrypoint = ["init"]
+            $0.command = ["serve"]
+            $0.environment = ["A=1"]
+            $0.user = "www"
+            $0.folder = "/app"
+            $0.volumes = ["/data"]
+            $0.ports = ["80/tcp"]
+            $0.stopSignal = "SIGINT"
+            $0.healthCheck = given.checks[0]
+            $0.labels = ["l=1"]
+            $0.architecture = "amd64"
+            $0.bytes = 2
+            $0.arrived = 3
+            $0.hasOneOwner = true
+        }
+        try add("stored-image", images)
+        let edits = bareAndFull(DeviceEdits()) {
+            $0.nodes = [.init("a", at: "b")]
+            $0.readOnlyMounts = [.init("c", at: "d")]
+            $0.writableMounts = [.init("e", at: "f")]
+            $0.links = [.init("g", at: "h")]
+            $0.environment = ["A=1"]
+            $0.libraryFolders = ["/lib"]
+            $0.groups = [44]
+            $0.notes = ["note"]
+            $0.failure = "none"
+        }
+        try add("device-edits", edits)
+    }
+
+    mutating func addLaunches() throws {
+        let given = given
+        let ports = try given.publications()
+        let network = SidecarNetwork(datapath: .slirp, hasTAP: true, hasIPv6: false)
+        let start = SidecarStart(
+            configuration: [1], instance: given.instance, incarnation: 2, runtimeFolder: "/run",
+            stateFolder: "/var", configFolder: "/etc", executableDigest: nil, configurationPath: nil,
+            joins: true, logsToStandardError: false, executable: "/bin/web")
+        let starts = bareAndFull(start) {
+            $0.executableDigest = filled(3)
+            $0.interpreter = ScriptInterpreter(path: "/bin/sh", digest: nil)
+            $0.configurationPath = "web.yaml"
+        }
+        let toSidecar: [LauncherMessage] = [
+            .start(starts[0]), .start(starts[1]), .network(network), .published, .workload(processID: 1),
+            .finish(waitStatus: -1), .speaks(2), .kept("k"), .dials, .packets, .leave,
+            .port(ports[0], failure: 98), .unknown,
+        ]
+        try add("launcher-message", toSidecar)
+        let toLauncher: [SidecarMessage] = [
+            .ready, .failed("f"), .needsNode, .startStack, .endStack, .startScripts, .endScripts, .startState,
+            .endState, .refused("r"), .speaks(1), .keep("k"), .release("k"), .goOn(2),
+            .verdict(3, passes: true), .left, .openPort(ports[0]), .keepPorts(ports), .clientRefused,
+            .handsOver, .unknown,
+        ]
+        try add("sidecar-message", toLauncher)
+        try add(
+            "builder-report",
+            [BuilderReport.network(network), .dials, .packets, .initial(processID: 1), .failed("f")],
+            write: { $0.encoded() }, read: BuilderReport.init)
+        try add(
+            "init-report",
+            [
+                InitReport.prepared, .failed("f"), .notExecuted(code: 2), .stopped(signal: 19), .continued,
+                .ended(waitStatus: -1),
+            ], write: { $0.encoded() }, read: InitReport.init)
+        try add(
+            "init-order",
+            [
+                InitOrder.forward(signal: 2, value: nil), .forward(signal: 34, value: -1), .hangUp(signal: 1),
+                .serve,
+            ], write: { $0.encoded() }, read: InitOrder.init)
+        let orders = bareAndFull(ProgramOrder(words: [[1]])) {
+            $0.environment = [[2]]
+            $0.folder = [3]
+            $0.hasTerminal = true
+            $0.probe = ServiceProbe(port: 80, path: nil)
+            $0.program = "main"
+            $0.run = "once"
+            $0.stopSignal = 15
+        }
+        try add("program-order", orders)
+        try add("program-request", [ProgramRequest.begin, .signal(15, toGroup: true), .follow("main")])
+        try add(
+            "program-report",
+            [ProgramReport.notStarted(what: "what", fix: "fix", exitCode: 127), .ended(waitStatus: 256)])
+        let standing = ProgramStanding(
+            name: "main", isRunning: true, startsAgain: false, since: 1, restarts: 2, lastEnd: nil)
+        try add(
+            "program-standings", [bareAndFull(standing) { $0.lastEnd = 256 }], write: ProgramStanding.encoded,
+            read: ProgramStanding.read)
+    }
+}
+
+extension WorkloadConfiguration: CanonicalFormat {}
+extension WorkloadSpec: CanonicalFormat {}
+extension StoredImage: CanonicalFormat {}
+extension DeviceEdits: CanonicalFormat {}
+extension LauncherMessage: CanonicalFormat {}
+extension SidecarMessage: CanonicalFormat {}
+extension ProgramOrder: CanonicalFormat {}
+extension ProgramRequest: CanonicalFormat {}
+extension ProgramReport: CanonicalFormat {}
