@@ -39,9 +39,9 @@ extension OverlayMessage {
     }
 
     package init(_ items: [CBOR]) throws(CBORError) {
-        guard items.count >= 2, case .unsigned(let kind) = items[0], case .bytes(let bytes) = items[1] else {
-            throw .unexpected(field: "gossip")
-        }
+        let fields = try CBORFields(array: .array(items), of: "gossip")
+        let kind = try fields.unsigned(0)
+        let bytes = try fields.bytes(1)
         guard kind <= 5 else {
             self = .later(kind: kind)
             return
@@ -55,11 +55,7 @@ extension OverlayMessage {
         case 4:
             guard numbers.count == Limits.inventoryParts else { throw .unexpected(field: "sums") }
             self = .sums(numbers)
-        default:
-            guard items.count >= 3, case .unsigned(let parts) = items[2] else {
-                throw .unexpected(field: "parts")
-            }
-            self = .holds(numbers, parts: parts)
+        default: self = .holds(numbers, parts: try fields.unsigned(2, "parts"))
         }
     }
 

@@ -76,7 +76,7 @@ extension HostStatus {
             }
             fields[Key.pressure] = pressure.map(\.item)
             fields[Key.ports] = ports.map { .array($0.map(\.item)) }
-            if !operates.isEmpty { fields[Key.operates] = .array(operates.map { .text($0) }) }
+            if !operates.isEmpty { fields[Key.operates] = .texts(operates) }
             if !own.isEmpty {
                 fields[Key.own] = .array(
                     own.sorted().map { .array([.text($0.namespace), .text($0.name)]) })
@@ -84,40 +84,24 @@ extension HostStatus {
         }
 
         init(_ fields: CBORFields) throws(CBORError) {
-            for item in try Details.items(Key.volumeTimes, fields) {
-                guard case .array(let parts) = item, parts.count >= 2, case .text(let volume) = parts[0],
-                    case .unsigned(let time) = parts[1]
-                else { throw .unexpected(field: "volume times") }
-                volumeTimes[volume] = time
+            let name = "details of a host"
+            for item in try fields.optionalArray(Key.volumeTimes, name) {
+                let row = try CBORFields(array: item, of: "volume times")
+                volumeTimes[try row.text(0)] = try row.unsigned(1)
             }
             pressure = fields[Key.pressure].flatMap(HostPressure.init)
             ports = fields[Key.ports].map(GatewayPort.list)
-            if case .array(let items)? = fields[Key.instances] {
-                instances = items.compactMap(InstanceStatus.init)
+            instances = fields[Key.instances]?.asArray?.compactMap(InstanceStatus.init)
+            copiesVolumes = fields.has(Key.volumeRecords)
+            volumeRecords = try fields.optionalArray(Key.volumeRecords, name).map(VolumeRecord.init)
+            for item in try fields.optionalArray(Key.leases, name) {
+                let row = try CBORFields(array: item, of: "leases")
+                leases[try Slot(row.item(0)).workload] = try LeaseStatus(row.item(1))
             }
-            copiesVolumes = fields[Key.volumeRecords] != nil
-            for item in try Details.items(Key.volumeRecords, fields) {
-                volumeRecords.append(try VolumeRecord(item))
+            if fields.has(Key.operates) { operates = try fields.texts(Key.operates, "operated names") }
+            for item in try fields.optionalArray(Key.own, name) {
+                own.insert(try CBORFields(array: item, of: "own workloads").workload(0))
             }
-            for item in try Details.items(Key.leases, fields) {
-                guard case .array(let parts) = item, parts.count >= 2 else {
-                    throw .unexpected(field: "leases")
-                }
-                leases[try Slot(parts[0]).workload] = try LeaseStatus(parts[1])
-            }
-            if fields[Key.operates] != nil { operates = try fields.texts(Key.operates, "operated names") }
-            for item in try Details.items(Key.own, fields) {
-                guard case .array(let parts) = item, parts.count >= 2, case .text(let namespace) = parts[0],
-                    case .text(let name) = parts[1],
-                    let workload = try? WorkloadName(namespace: namespace, name: name)
-                else { throw .unexpected(field: "own workloads") }
-                own.insert(workload)
-            }
-        }
-
-        private static func items(_ key: UInt64, _ fields: CBORFields) throws(CBORError) -> [CBOR] {
-            guard fields[key] != nil else { return [] }
-            return try fields.array(key, "details of a host")
         }
     }
 }

@@ -150,8 +150,8 @@ extension HostStatus {
         fields.known[Key.number] = .unsigned(number)
         fields.known[Key.duty] = .text(duty.rawValue)
         fields.known[Key.capacity] = .array([.unsigned(capacity.memory), .unsigned(capacity.processors)])
-        fields.known[Key.labels] = .map(labels.map { CBOR.Pair(.text($0.key), .text($0.value)) })
-        fields.known[Key.volumes] = .array(volumes.sorted().map { .text($0) })
+        fields.known[Key.labels] = .members(labels, as: CBOR.text)
+        fields.known[Key.volumes] = .texts(volumes.sorted())
         fields.known[Key.claims] = .array(
             claims.sorted { $0.key < $1.key }.map { slot, claim -> CBOR in
                 let numbers = [claim.epoch, claim.version, claim.standing.rawValue].map { CBOR.unsigned($0) }
@@ -196,79 +196,40 @@ extension HostStatus {
         number = try fields.unsigned(Key.number, "number")
         // A duty of a later version is one that takes no work.
         duty = Duty(rawValue: try fields.text(Key.duty, "duty")) ?? .cordoned
-        let amounts = try HostStatus.numbers(fields[Key.capacity] ?? .null, from: 0, atLeast: 2)
-        (capacity.memory, capacity.processors) = (amounts[0], amounts[1])
-        guard case .map(let pairs)? = fields[Key.labels] else { throw .unexpected(field: "labels") }
-        for pair in pairs {
-            guard case .text(let name) = pair.key, case .text(let value) = pair.value else {
-                throw .unexpected(field: "labels")
-            }
-            labels[name] = value
-        }
+        let amounts = try CBORFields(array: fields[Key.capacity], of: "capacity")
+        capacity.memory = try amounts.unsigned(0)
+        capacity.processors = try amounts.unsigned(1)
+        labels = try fields.members(Key.labels, "labels", as: \.asText)
         volumes = Set(try fields.texts(Key.volumes, "volumes"))
         for item in try fields.array(Key.claims, "claims") {
-            let numbers = try HostStatus.numbers(item, from: 1, atLeast: 3)
-            var claim = Assignment(
-                epoch: numbers[0], version: numbers[1],
-                standing: Assignment.Standing(rawValue: numbers[2]) ?? .starting)
-            if case .array(let parts) = item, parts.count > 4 {
-                claim.isOnTrial = parts[4] == .bool(true)
-                if case .unsigned(let signs)? = parts.dropFirst(5).first {
-                    claim.statedSigns = InstanceSigns(rawValue: signs)
-                }
-            }
-            claims[try HostStatus.slot(item)] = claim
+            let row = try CBORFields(array: item, of: "claims")
+            let standing = Assignment.Standing(rawValue: try row.unsigned(3)) ?? .starting
+            var claim = try Assignment(epoch: row.unsigned(1), version: row.unsigned(2), standing: standing)
+            claim.isOnTrial = row.isTrue(4)
+            claim.statedSigns = row[5]?.asUnsigned.map(InstanceSigns.init(rawValue:))
+            claims[try Slot(row.item(0))] = claim
         }
         for item in try fields.array(Key.asks, "asks") {
-            guard case .array(let parts) = item, parts.count >= 3, case .text(let host) = parts[1],
-                case .unsigned(let epoch) = parts[2]
-            else { throw .unexpected(field: "asks") }
-            asks[try HostStatus.slot(item)] = Reservation(host: host, epoch: epoch)
+            let row = try CBORFields(array: item, of: "asks")
+            asks[try Slot(row.item(0))] = try Reservation(host: row.text(1), epoch: row.unsigned(2))
         }
         for item in try fields.array(Key.refusals, "refusals") {
-            guard case .array(let parts) = item, parts.count >= 4, case .text(let namespace) = parts[0],
-                case .text(let name) = parts[1], case .unsigned(let version) = parts[2],
-                case .text(let reason) = parts[3],
-                let workload = try? WorkloadName(namespace: namespace, name: name)
-            else { throw .unexpected(field: "refusals") }
-            var kind = Refusal.Kind(earlier: reason)
-            if parts.count > 4, case .unsigned(let number) = parts[4] {
-                kind = Refusal.Kind(rawValue: number) ?? .obstacle
-            }
-            refusals[workload] = Refusal(version: version, reason: reason, kind: kind)
+            let row = try CBORFields(array: item, of: "refusals")
+            let reason = try row.text(3)
+            let kind = row[4]?.asUnsigned.map { Refusal.Kind(rawValue: $0) ?? .obstacle }
+            refusals[try row.workload(0)] = Refusal(
+                version: try row.unsigned(2), reason: reason, kind: kind ?? Refusal.Kind(earlier: reason))
         }
-        if fields[Key.counts] != nil { try readCounts(fields) }
-        if case .array(let items)? = fields[Key.setbacks] { setbacks = items.compactMap(Setback.init) }
+        for item in try fields.optionalArray(Key.counts, "counts") {
+            let row = try CBORFields(array: item, of: "counts")
+            counts[try row.workload(0)] = try Count(number: row.unsigned(2), reason: row.text(3))
+        }
+        setbacks = fields.understood(Key.setbacks, as: Setback.init)
         details = try Details(fields)
     }
+}
 
-    private mutating func readCounts(_ fields: CBORFields) throws(CBORError) {
-        for item in try fields.array(Key.counts, "counts") {
-            guard case .array(let parts) = item, parts.count >= 4, case .text(let namespace) = parts[0],
-                case .text(let name) = parts[1], case .unsigned(let number) = parts[2],
-                case .text(let reason) = parts[3],
-                let workload = try? WorkloadName(namespace: namespace, name: name)
-            else { throw .unexpected(field: "counts") }
-            counts[workload] = Count(number: number, reason: reason)
-        }
-    }
-
-    private static func slot(_ item: CBOR) throws(CBORError) -> Slot {
-        guard case .array(let parts) = item, let first = parts.first else { throw .unexpected(field: "slot") }
-        return try Slot(first)
-    }
-
-    private static func numbers(
-        _ item: CBOR, from start: Int, atLeast count: Int
-    ) throws(CBORError) -> [UInt64] {
-        guard case .array(let parts) = item, parts.count >= start + count else {
-            throw .unexpected(field: "numbers")
-        }
-        var numbers: [UInt64] = []
-        for part in parts[start..<start + count] {
-            guard case .unsigned(let number) = part else { throw .unexpected(field: "number") }
-            numbers.append(number)
-        }
-        return numbers
-    }
+extension PlacedList {
+    /// The last statuses of `formerHosts`, without those that this release can't read.
+    package var formerStatuses: [HostStatus] { formerHosts.compactMap { try? HostStatus(canonical: $0) } }
 }

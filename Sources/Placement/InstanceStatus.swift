@@ -40,7 +40,7 @@ package struct InstanceStatus: Hashable, Sendable {
 
     var item: CBOR {
         .array([
-            row.slot.item, .text(row.state.rawValue), .unsigned(UInt64(clamping: time.milliseconds)),
+            row.slot.item, .text(row.state.rawValue), time.item,
             .unsigned(row.restarts), .text(row.lastEnd), .text(row.health?.state.rawValue ?? ""),
             .bool(row.isUnready),
             .unsigned(UInt64(clamping: row.nextRun?.milliseconds ?? 0)),
@@ -49,20 +49,18 @@ package struct InstanceStatus: Hashable, Sendable {
 
     /// Nil for an entry that can't be read, such as one with a state of a later version.
     init?(_ item: CBOR) {
-        guard case .array(let parts) = item, parts.count >= 8, let slot = try? Slot(parts[0]),
-            case .text(let word) = parts[1], let state = ManagedWorkload.State(rawValue: word),
-            case .unsigned(let since) = parts[2], case .unsigned(let restarts) = parts[3],
-            case .text(let end) = parts[4], case .text(let health) = parts[5],
-            case .unsigned(let next) = parts[7],
-            max(since, next) <= Limits.wallTimeMaximum
-        else { return nil }
-        row = ManagedWorkload(
-            workload: slot.workload, source: "", state: state, process: 0, span: .seconds(0),
-            restarts: restarts,
-            lastEnd: end)
-        (row.number, row.isUnready) = (slot.number, parts[6] == .bool(true))
-        row.health = ManagedWorkload.Health.State(rawValue: health).map { .init(state: $0, reason: "") }
-        row.nextRun = next == 0 ? nil : WallTime(milliseconds: Int64(next))
-        time = WallTime(milliseconds: Int64(since))
+        do throws(CBORError) {
+            let fields = try CBORFields(array: item)
+            let slot = try Slot(fields.item(0))
+            row = try ManagedWorkload(
+                workload: slot.workload, source: "", state: fields.choice(1), process: 0, span: .seconds(0),
+                restarts: fields.unsigned(3), lastEnd: fields.text(4))
+            time = try fields.wallTime(2)
+            row.number = slot.number
+            let health = ManagedWorkload.Health.State(rawValue: try fields.text(5))
+            row.health = health.map { .init(state: $0, reason: "") }
+            row.isUnready = fields.isTrue(6)
+            row.nextRun = fields[7] == .unsigned(0) ? nil : try fields.wallTime(7)
+        } catch { return nil }
     }
 }

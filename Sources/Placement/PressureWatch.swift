@@ -22,10 +22,8 @@ package struct HostPressure: Hashable, Sendable {
 
     /// Nil for one that this release can't read.
     init?(_ item: CBOR) {
-        guard case .array(let parts) = item, parts.count >= 2, case .unsigned(let number) = parts[0],
-            let cause = Cause(rawValue: number)
-        else { return nil }
-        self.init(cause, isAcute: parts[1] == .bool(true))
+        guard let fields = try? CBORFields(array: item, atLeast: 2) else { return nil }
+        try? self.init(fields.choice(0), isAcute: fields.isTrue(1))
     }
 }
 

@@ -55,14 +55,12 @@ extension Setback {
 
     /// Nil for one that this release can't read.
     init?(_ item: CBOR) {
-        guard case .array(let parts) = item, parts.count >= 4, let slot = try? Slot(parts[0]),
-            case .unsigned(let version) = parts[1], case .unsigned(let kind) = parts[2], kind <= 5,
-            case .text(let text) = parts[3]
-        else { return nil }
-        self.init(
-            slot.workload, version: version,
-            [.ended(text), .unhealthy(text), .overridden(by: text), .notUpdated(text), .orphaned, .undone][
-                Int(kind)])
+        guard let fields = try? CBORFields(array: item), let text = fields[3]?.asText else { return nil }
+        let causes: [Cause] = [
+            .ended(text), .unhealthy(text), .overridden(by: text), .notUpdated(text), .orphaned, .undone,
+        ]
+        guard let kind = fields[2]?.asUnsigned, kind < causes.count else { return nil }
+        try? self.init(Slot(fields.item(0)).workload, version: fields.unsigned(1), causes[Int(kind)])
     }
 }
 

@@ -68,9 +68,9 @@ package struct VolumeRecord: Hashable, Sendable {
             .array([.text($0.source), .unsigned($0.time), .unsigned($0.copyAge)])
         }
         return .array([
-            .array(volumes.map { .text($0) }), .unsigned(epoch), .text(source), .unsigned(time),
+            .texts(volumes), .unsigned(epoch), .text(source), .unsigned(time),
             .unsigned(bytes),
-            .array(workloads.map { .text($0) }), .text(trouble),
+            .texts(workloads), .text(trouble),
             .unsigned(backups.time), .unsigned(backups.trialTime), .text(backups.trouble),
             .unsigned(backups.foundTime), .unsigned(sourceClock), .unsigned(ownClock), note ?? .null,
             .array([
@@ -81,44 +81,40 @@ package struct VolumeRecord: Hashable, Sendable {
     }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 7, case .unsigned(let epoch) = parts[1],
-            case .text(let source) = parts[2], case .unsigned(let time) = parts[3],
-            case .unsigned(let bytes) = parts[4], case .text(let trouble) = parts[6],
-            max(epoch, time, bytes) < 1 << 62
-        else { throw .unexpected(field: "volume record") }
-        self.init(volumes: try VolumeRecord.texts(parts[0]), epoch: epoch)
-        (self.source, self.time, self.bytes, self.trouble) = (source, time, bytes, trouble)
-        workloads = try VolumeRecord.texts(parts[5])
-        guard parts.count >= 11, case .unsigned(let made) = parts[7], case .unsigned(let tried) = parts[8],
-            case .text(let failure) = parts[9], case .unsigned(let found) = parts[10],
-            max(made, tried, found) < 1 << 40
-        else { return }
-        (backups.time, backups.trialTime, backups.trouble) = (made, tried, failure)
-        backups.foundTime = found
-        if parts.count >= 15, case .array(let more) = parts[14], more.count >= 3,
-            case .unsigned(let started) = more[0], started < 1 << 40, case .text(let place) = more[1]
-        {
-            (backups.startTime, backups.place, backups.isMade) = (started, place, more[2] == .bool(true))
-            if more.count >= 4, case .text(let id) = more[3] { backups.repository = id }
+        let fields = try CBORFields(array: item, of: "volume record", atLeast: 7)
+        volumes = try fields.texts(0, "names")
+        epoch = try fields.unsigned(1, below: 1 << 62)
+        source = try fields.text(2)
+        time = try fields.unsigned(3, below: 1 << 62)
+        bytes = try fields.unsigned(4, below: 1 << 62)
+        workloads = try fields.texts(5, "names")
+        trouble = try fields.text(6)
+        guard let backups = try? Backups(fields) else { return }
+        self.backups = backups
+        guard fields.has(13) else { return }
+        if let source = fields[11]?.asUnsigned, let own = fields[12]?.asUnsigned, max(source, own) < 1 << 50 {
+            sourceClock = source
+            ownClock = own
         }
-        if parts.count >= 14 { readTakeover(Array(parts[11...])) }
+        guard let note = try? CBORFields(array: fields[13]) else { return }
+        takeover = try? TakeoverNote(
+            source: note.text(0), time: note.unsigned(1, below: 1 << 50),
+            copyAge: note.unsigned(2, below: 1 << 50))
     }
+}
 
-    private mutating func readTakeover(_ parts: [CBOR]) {
-        if case .unsigned(let source) = parts[0], case .unsigned(let own) = parts[1],
-            max(source, own) < 1 << 50
-        {
-            (sourceClock, ownClock) = (source, own)
-        }
-        guard case .array(let note) = parts[2], note.count >= 3, case .text(let source) = note[0],
-            case .unsigned(let time) = note[1], case .unsigned(let age) = note[2], max(time, age) < 1 << 50
+extension VolumeRecord.Backups {
+    fileprivate init(_ record: CBORFields) throws(CBORError) {
+        time = try record.unsigned(7, below: 1 << 40)
+        trialTime = try record.unsigned(8, below: 1 << 40)
+        trouble = try record.text(9)
+        foundTime = try record.unsigned(10, below: 1 << 40)
+        guard let more = try? CBORFields(array: record[14], atLeast: 3),
+            let started = try? more.unsigned(0, below: 1 << 40), let place = more[1]?.asText
         else { return }
-        takeover = TakeoverNote(source: source, time: time, copyAge: age)
-    }
-
-    package static func texts(_ item: CBOR) throws(CBORError) -> [String] {
-        var fields = CBORFields()
-        fields[0] = item
-        return try fields.texts(0, "names")
+        startTime = started
+        self.place = place
+        isMade = more.isTrue(2)
+        repository = more[3]?.asText ?? ""
     }
 }

@@ -22,15 +22,13 @@ package enum RendezvousOrder: Hashable, Sendable {
     }
 
     package init?(canonical bytes: [UInt8]) {
-        guard case .array(let items)? = try? CBOR(canonical: bytes), case .unsigned(let kind)? = items.first
-        else { return nil }
-        switch (kind, items.count) {
-        case (1, 2):
-            guard let places = [Place](items[1], atMost: RendezvousLimits.entriesMaximum) else { return nil }
+        guard let (kind, fields) = try? CBORFields.message(bytes) else { return nil }
+        switch (kind, fields.count) {
+        case (1, 1):
+            guard let places = [Place](fields[0], atMost: RendezvousLimits.entriesMaximum) else { return nil }
             self = .begin(at: places)
-        case (2, 3):
-            guard case .bytes(let bytes) = items[1], let key = DHTKey(bytes),
-                case .unsigned(let number) = items[2], let port = UInt16(exactly: number)
+        case (2, 2):
+            guard let key = try? DHTKey(fields.bytes(0)), let port = try? fields.integer(1, as: UInt16.self)
             else { return nil }
             self = .search(key, port: port == 0 ? nil : port)
         default: return nil
@@ -59,26 +57,21 @@ package enum RendezvousReport: Hashable, Sendable {
     }
 
     package init?(canonical bytes: [UInt8]) {
-        guard case .array(let items)? = try? CBOR(canonical: bytes), case .unsigned(let kind)? = items.first
-        else { return nil }
-        func number(_ index: Int) -> Int? {
-            guard case .unsigned(let number) = items[index] else { return nil }
-            return Int(exactly: UInt32(clamping: number))
-        }
-        func key() -> DHTKey? { if case .bytes(let bytes) = items[1] { DHTKey(bytes) } else { nil } }
-        switch (kind, items.count) {
-        case (1, 3):
-            guard let key = key(),
-                let places = [Place](items[2], atMost: RendezvousLimits.peersOfAnswerMaximum)
+        guard let (kind, fields) = try? CBORFields.message(bytes) else { return nil }
+        func number(_ index: UInt64) -> Int? { fields[index]?.asUnsigned.map { Int(UInt32(clamping: $0)) } }
+        let key = try? DHTKey(fields.bytes(0))
+        switch (kind, fields.count) {
+        case (1, 2):
+            guard let key, let places = [Place](fields[1], atMost: RendezvousLimits.peersOfAnswerMaximum)
             else { return nil }
             self = .found(places, under: key)
-        case (2, 5):
-            guard let key = key(), let asked = number(2), let answered = number(3), let kept = number(4)
+        case (2, 4):
+            guard let key, let asked = number(1), let answered = number(2), let kept = number(3)
             else { return nil }
             self = .ended(key, DHTNode.Outcome(asked: asked, answered: answered, kept: kept))
-        case (3, 3):
-            guard let places = [Place](items[1], atMost: RendezvousLimits.entriesMaximum),
-                let count = number(2)
+        case (3, 2):
+            guard let places = [Place](fields[0], atMost: RendezvousLimits.entriesMaximum),
+                let count = number(1)
             else { return nil }
             self = .knows(places, count: count)
         default: return nil
@@ -94,12 +87,12 @@ extension [Place] {
         ])
     }
 
-    package init?(_ item: CBOR, atMost count: Int) {
-        guard case .array(let lists) = item, lists.count == 2 else { return nil }
+    package init?(_ item: CBOR?, atMost count: Int) {
+        guard let lists = item?.asArray, lists.count == 2 else { return nil }
         self = []
         for (list, isIPv4) in zip(lists, [true, false]) {
             let size = Place.byteCount(isIPv4: isIPv4)
-            guard case .bytes(let bytes) = list, bytes.count % size == 0 else { return nil }
+            guard let bytes = list.asBytes, bytes.count % size == 0 else { return nil }
             for start in stride(from: 0, to: bytes.count, by: size) {
                 guard let place = Place(compact: bytes[start..<start + size]) else { return nil }
                 append(place)

@@ -51,7 +51,7 @@ package enum HostMessage: Equatable {
             case .adopt(let volume, let time, let isLoss):
                 [.unsigned(4), .text(volume), .unsigned(time), .bool(isLoss)]
             case .hold(let volume, let orders):
-                [.unsigned(80), .text(volume), .array(orders.map { .bytes($0) })]
+                [.unsigned(80), .text(volume), .byteStrings(orders)]
             case .drop(let volume): [.unsigned(5), .text(volume)]
             case .log(let volume): [.unsigned(60), .text(volume)]
             case .bytes(let bytes): [.unsigned(61), .bytes(bytes)]
@@ -63,7 +63,7 @@ package enum HostMessage: Equatable {
             case .more: [.unsigned(21)]
             case .blocks(let files): [.unsigned(22), .array(files.map { .array($0.map { .unsigned($0) }) })]
             case .renewed(let hosts, let time, let pause):
-                [.unsigned(23), .array(hosts.map { .text($0) }), .unsigned(time), .unsigned(pause)]
+                [.unsigned(23), .texts(hosts), .unsigned(time), .unsigned(pause)]
             case .refused(let what, let fix): [.unsigned(24), .text(what), .text(fix)]
             }
         return CBOR.array(parts).encoded()
@@ -71,44 +71,39 @@ package enum HostMessage: Equatable {
 
     /// Later versions may add parts at the end.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let given) = try CBOR(canonical: bytes) else { throw .unexpected(field: "message") }
-        let parts = given + [CBOR](repeating: .null, count: 4)
-        switch (parts[0], parts[1], parts[2], parts[3]) {
-        case (.unsigned(1), let record, .bytes(let digest), .text(let processor)):
-            self = .offer(try VolumeRecord(record), digest: digest, processor: processor)
-        case (.unsigned(2), .text(let volume), .text(let host), .bool(let isLast)):
-            self = .renew(volume: volume, to: host, isLast: isLast)
-        case (.unsigned(3), .text(let volume), _, _): self = .prepare(volume: volume)
-        case (.unsigned(4), .text(let volume), .unsigned(let time), let isLoss):
-            self = .adopt(volume: volume, time: time, isLoss: isLoss == .bool(true))
-        case (.unsigned(80), .text(let volume), .array(let orders), _):
-            self = .hold(
-                volume: volume,
-                orders: orders.compactMap { if case .bytes(let one) = $0 { one } else { nil } })
-        case (.unsigned(5), .text(let volume), _, _): self = .drop(volume: volume)
-        case (.unsigned(60), .text(let volume), _, _): self = .log(volume: volume)
-        case (.unsigned(61), .bytes(let bytes), _, _): self = .bytes(bytes)
-        case (.unsigned(62), .text(let volume), _, _): self = .key(volume: volume)
-        case (.unsigned(63), .text(let volume), .text(let id), _):
-            self = .repository(volume: volume, keyID: id)
-        case (.unsigned(125), .bytes(let bytes), _, _): self = .sites(bytes)
-        case (.unsigned(90), .bytes(let bytes), _, _): self = .query(bytes)
-        case (.unsigned(20), _, _, _): self = .done
-        case (.unsigned(21), _, _, _): self = .more
-        case (.unsigned(22), .array(let files), _, _): self = .blocks(try files.map(HostMessage.numbers))
-        case (.unsigned(23), let hosts, .unsigned(let time), .unsigned(let pause)):
-            self = .renewed(hosts: try VolumeRecord.texts(hosts), time: time, pauseMilliseconds: pause)
-        case (.unsigned(24), .text(let what), .text(let fix), _): self = .refused(what: what, fix: fix)
-        default: throw .unexpected(field: "message")
+        let (kind, fields) = try CBORFields.message(bytes)
+        switch kind {
+        case 1:
+            self = try .offer(
+                VolumeRecord(fields.item(0)), digest: fields.bytes(1), processor: fields.text(2))
+        case 2: self = try .renew(volume: fields.text(0), to: fields.text(1), isLast: fields.bool(2))
+        case 3: self = try .prepare(volume: fields.text(0))
+        case 4: self = try .adopt(volume: fields.text(0), time: fields.unsigned(1), isLoss: fields.isTrue(2))
+        case 80: self = try .hold(volume: fields.text(0), orders: fields.array(1).compactMap(\.asBytes))
+        case 5: self = try .drop(volume: fields.text(0))
+        case 60: self = try .log(volume: fields.text(0))
+        case 61: self = try .bytes(fields.bytes(0))
+        case 62: self = try .key(volume: fields.text(0))
+        case 63: self = try .repository(volume: fields.text(0), keyID: fields.text(1))
+        case 125: self = try .sites(fields.bytes(0))
+        case 90: self = try .query(fields.bytes(0))
+        case 20: self = .done
+        case 21: self = .more
+        case 22: self = try .blocks(fields.array(0).map(HostMessage.numbers))
+        case 23:
+            self = try .renewed(
+                hosts: fields.texts(0, "names"), time: fields.unsigned(1),
+                pauseMilliseconds: fields.unsigned(2))
+        case 24: self = try .refused(what: fields.text(0), fix: fields.text(1))
+        default: throw fields.refusal()
         }
     }
 
     private static func numbers(_ item: CBOR) throws(CBORError) -> [UInt64] {
-        guard case .array(let items) = item, !items.isEmpty else { throw .unexpected(field: "blocks") }
-        return try items.map { (item) throws(CBORError) in
-            guard case .unsigned(let number) = item else { throw .unexpected(field: "block") }
-            return number
-        }
+        let fields = try CBORFields(array: item, of: "blocks", atLeast: 1)
+        let numbers = fields.elements.compactMap(\.asUnsigned)
+        try fields.require(numbers.count == fields.count, "block")
+        return numbers
     }
 
     package static let bytesMaximum = 256 << 20

@@ -40,7 +40,7 @@ extension DomainHosts {
         let heard = try all().map(\.hostStatus.host)
         let silent = newHosts().filter { !heard.contains($0) }
         guard !silent.isEmpty else { return [] }
-        let givenUp = try placed().formerHosts.compactMap { try? HostStatus(canonical: $0).host }
+        let givenUp = try placed().formerStatuses.map(\.host)
         let known = KnownHosts.saved(runner.paths)
         return silent.filter { host in
             // The names come with a host's first announcement. The domain's first host has `*/*` alone.

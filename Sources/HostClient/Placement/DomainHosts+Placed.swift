@@ -24,7 +24,7 @@ extension DomainHosts {
     package func copies(of volumes: [String], home: String, _ list: PlacedList) throws(Complaint)
         -> VolumeCopies
     {
-        let former = list.formerHosts.compactMap { try? HostStatus(canonical: $0) }
+        let former = list.formerStatuses
         let users = list.works.filter { work in work.volumes.contains { volumes.contains($0) } }
         let hosts = try all()
         var seen: [String: Int] = [:]

@@ -21,10 +21,9 @@ extension Instance {
     /// Its launcher, and when that began, in milliseconds since 1970.
     static func launch(in folder: String) -> (process: UInt64, begun: UInt64)? {
         guard let record = try? FileContent.read(folder + "/launch", atMost: 4096),
-            case .array(let parts)? = try? CBOR(canonical: record), case .unsigned(let process)? = parts.first
+            let fields = try? CBORFields(array: CBOR(canonical: record)), let process = fields[0]?.asUnsigned
         else { return nil }
-        guard parts.count > 2, case .unsigned(let begun) = parts[2] else { return (process, 0) }
-        return (process, begun)
+        return (process, fields[2]?.asUnsigned ?? 0)
     }
 
     /// From 0 on; nil where no runner keeps it. The runner's folders tell it, since a runner renumbers running instances.

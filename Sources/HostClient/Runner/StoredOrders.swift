@@ -64,7 +64,7 @@ extension WorkloadSpec {
     package static func kept(_ workload: WorkloadName, in paths: MeshPaths) -> WorkloadSpec? {
         let path = paths.keptFolder(workload) + "/wish"
         guard let bytes = try? FileContent.read(path, atMost: Limits.runnerFrameBytesMaximum),
-            case .array(let parts)? = try? CBOR(canonical: bytes), case .bytes(let spec)? = parts.first
+            let spec = try? CBORFields(array: CBOR(canonical: bytes)).bytes(0)
         else { return nil }
         return try? WorkloadSpec(canonical: spec)
     }

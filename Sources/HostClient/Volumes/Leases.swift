@@ -35,7 +35,7 @@ extension PlacedList {
         }
         return LeaseView(
             origin, term: LeaseTerm(epoch: work.place.data.epoch, holder: work.home), living: living,
-            off: Set(formerHosts.compactMap { try? HostStatus(canonical: $0).host }))
+            off: Set(formerStatuses.map(\.host)))
     }
 }
 

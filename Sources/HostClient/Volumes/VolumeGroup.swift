@@ -83,7 +83,7 @@ package struct VolumeGroup {
     /// Gives all members another home, in an epoch above all that any host has seen.
     package func rehome(on host: String, _ hosts: DomainHosts) throws {
         let (list, all) = (try hosts.placed(), try hosts.all())
-        let former = list.formerHosts.compactMap { try? HostStatus(canonical: $0) }
+        let former = list.formerStatuses
         let promised = members.compactMap { list.lease(of: $0.spec.workload, all)?.epoch }.max() ?? 0
         let seen = max(promised, VolumeGroup.highestEpoch(of: volumes, all.map(\.hostStatus) + former))
         for var member in members {

@@ -144,8 +144,8 @@ extension CertificateContents {
         written.known[Key.instance] = instance.map { .bytes($0.bytes) }
         written.known[Key.staticKey] = staticKey.map { .bytes($0.bytes) }
         written.known[Key.signingKey] = .bytes(signingKey.bytes)
-        written.known[Key.notBefore] = .unsigned(UInt64(clamping: notBefore.milliseconds))
-        written.known[Key.notAfter] = .unsigned(UInt64(clamping: notAfter.milliseconds))
+        written.known[Key.notBefore] = notBefore.item
+        written.known[Key.notAfter] = notAfter.item
         written.known[Key.serial] = .unsigned(serial)
         written.known[Key.issuerKeyID] = .bytes(issuerKeyID)
         writeRights(&written.known)
@@ -155,14 +155,14 @@ extension CertificateContents {
     private func writeRights(_ fields: inout CBORFields) {
         fields[Key.workloadVersion] = workloadVersion.isEmpty ? nil : .text(workloadVersion)
         fields[Key.labels] =
-            labels.isEmpty ? nil : .map(labels.map { CBOR.Pair(.text($0.key), .text($0.value)) })
-        fields[Key.topics] = topics.isEmpty ? nil : .array(topics.map { .text($0) })
+            labels.isEmpty ? nil : .members(labels, as: CBOR.text)
+        fields[Key.topics] = topics.isEmpty ? nil : .texts(topics)
         fields[Key.replica] = replica.map { .array([.bytes($0.group), .unsigned(UInt64($0.slot))]) }
         fields[Key.executable] = executable.map {
             .array([.bytes($0.digest), .unsigned($0.attested.rawValue)])
         }
         fields[Key.interpreter] = executable?.interpreter?.item
-        fields[Key.names] = names.isEmpty ? nil : .array(names.map { .text($0.description) })
+        fields[Key.names] = names.isEmpty ? nil : .texts(names.map(\.description))
         fields[Key.hostKeyID] = hostKeyID.map { .bytes($0) }
     }
 
@@ -188,17 +188,12 @@ extension CertificateContents {
     private init(fields: CBORFields) throws(CBORError) {
         let (trustDomain, subject) = try CertificateContents.subject(
             try fields.text(Key.subject, "subject"))
-        guard let kind = Kind(rawValue: try fields.unsigned(Key.kind, "kind")) else {
-            throw .unexpected(field: "kind")
-        }
-        guard let key = SigningPublicKey(try fields.bytes(Key.signingKey, "signing key")) else {
-            throw .unexpected(field: "signing key")
-        }
-        self.init(
-            kind: kind, trustDomain: trustDomain, subject: subject, signingKey: key,
-            notBefore: try CertificateContents.time(fields, Key.notBefore, "not-before"),
-            notAfter: try CertificateContents.time(fields, Key.notAfter, "not-after"),
-            serial: try fields.unsigned(Key.serial, "serial"))
+        try self.init(
+            kind: fields.choice(Key.kind, "kind"), trustDomain: trustDomain, subject: subject,
+            signingKey: fields.bytes(Key.signingKey, "signing key", as: SigningPublicKey.init),
+            notBefore: fields.wallTime(Key.notBefore, "not-before"),
+            notAfter: fields.wallTime(Key.notAfter, "not-after"),
+            serial: fields.unsigned(Key.serial, "serial"))
         issuerKeyID = try fields.bytes(Key.issuerKeyID, "issuer key id", count: 16)
     }
 }
@@ -218,70 +213,41 @@ extension CertificateContents {
         return (identity.trustDomain, identity.subject)
     }
 
-    private static func time(
-        _ fields: CBORFields, _ key: UInt64, _ name: String
-    ) throws(CBORError) -> WallTime {
-        let milliseconds = try fields.unsigned(key, name)
-        guard milliseconds <= Limits.wallTimeMaximum else { throw .unexpected(field: name) }
-        return WallTime(milliseconds: Int64(milliseconds))
-    }
-
     private mutating func readKeys(_ fields: CBORFields) throws(CBORError) {
-        if fields[Key.instance] != nil {
+        if fields.has(Key.instance) {
             instance = InstanceID(try fields.bytes(Key.instance, "instance", count: 16))
         }
-        if fields[Key.staticKey] != nil {
+        if fields.has(Key.staticKey) {
             staticKey = X25519PublicKey(try fields.bytes(Key.staticKey, "static key", count: 32))
         }
     }
 
     private mutating func readRights(_ fields: CBORFields) throws(CBORError) {
-        if fields[Key.workloadVersion] != nil {
+        if fields.has(Key.workloadVersion) {
             workloadVersion = try fields.text(Key.workloadVersion, "workload version")
         }
-        if let item = fields[Key.labels] { labels = try CertificateContents.labels(item) }
-        if fields[Key.topics] != nil { topics = try fields.texts(Key.topics, "topics") }
-        if fields[Key.names] != nil {
-            names = []
-            for text in try fields.texts(Key.names, "names") {
-                guard let pattern = try? IdentityPattern(parsing: text, namespace: "", trustDomain: nil)
-                else { throw .unexpected(field: "names") }
-                names.append(pattern)
+        if fields.has(Key.labels) { labels = try fields.members(Key.labels, "labels", as: \.asText) }
+        if fields.has(Key.topics) { topics = try fields.texts(Key.topics, "topics") }
+        if fields.has(Key.names) {
+            names = try fields.texts(Key.names, "names") {
+                try IdentityPattern(parsing: $0, namespace: "", trustDomain: nil)
             }
         }
         if let item = fields[Key.replica] {
-            guard case .array(let parts) = item, parts.count == 2, case .bytes(let group) = parts[0],
-                group.count == 16, case .unsigned(let value) = parts[1],
-                let slot = UInt32(exactly: value)
-            else { throw .unexpected(field: "replica") }
-            replica = Replica(group: group, slot: slot)
+            let parts = try CBORFields(array: item, of: "replica", count: 2)
+            replica = try Replica(group: parts.bytes(0, count: 16), slot: parts.integer(1))
         }
         if let item = fields[Key.executable] {
-            guard case .array(let parts) = item, parts.count == 2, case .bytes(let digest) = parts[0],
-                digest.count == 32, case .unsigned(let value) = parts[1],
-                let attested = Executable.Attestation(rawValue: value)
-            else { throw .unexpected(field: "executable") }
-            executable = Executable(digest: digest, attested: attested)
+            let parts = try CBORFields(array: item, of: "executable", count: 2)
+            executable = try Executable(digest: parts.bytes(0, count: 32), attested: parts.choice(1))
         }
-        if fields[Key.hostKeyID] != nil {
+        if fields.has(Key.hostKeyID) {
             hostKeyID = try fields.bytes(Key.hostKeyID, "host's key id", count: 16)
         }
         if let item = fields[Key.interpreter] {
             guard executable != nil else { throw .unexpected(field: "interpreter") }
             executable?.interpreter = try ScriptInterpreter(item)
         }
-    }
-
-    package static func labels(_ item: CBOR) throws(CBORError) -> [String: String] {
-        guard case .map(let pairs) = item else { throw .unexpected(field: "labels") }
-        var labels: [String: String] = [:]
-        for pair in pairs {
-            guard case .text(let name) = pair.key, case .text(let value) = pair.value else {
-                throw .unexpected(field: "labels")
-            }
-            labels[name] = value
-        }
-        return labels
     }
 }
 

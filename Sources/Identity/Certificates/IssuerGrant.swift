@@ -27,18 +27,12 @@ package struct IssuerGrant: Hashable, Sendable {
 
     /// Nil where the message is something else, such as a certificate request.
     package init?(canonical bytes: [UInt8]) {
-        guard case .array(let parts)? = try? CBOR(canonical: bytes), parts.count >= 4,
-            parts[0] == .unsigned(IssuerGrant.kind), case .unsigned(let user) = parts[1],
-            let userID = UInt32(exactly: user), case .text(let namespace) = parts[2],
-            case .text(let name) = parts[3],
-            let workload = try? WorkloadName(namespace: namespace, name: name)
-        else { return nil }
-        var executable: GrantedExecutable?
-        if parts.count > 4, parts[4] != .null {
-            guard let known = GrantedExecutable(parts[4]) else { return nil }
-            executable = known
+        guard let (kind, fields) = try? CBORFields.message(bytes), kind == IssuerGrant.kind else {
+            return nil
         }
-        self.init(userID: userID, workload: workload, executable: executable)
+        try? self.init(
+            userID: fields.integer(0), workload: fields.workload(1),
+            executable: fields.unlessNull(3, as: GrantedExecutable.init))
     }
 
     /// The answer to a grant that was taken; one that wasn't gets `IssuerAnswer.refused`.
@@ -59,14 +53,9 @@ package struct GrantedExecutable: Hashable, Sendable {
 
     fileprivate var item: CBOR { .array([.bytes(digest), interpreter?.item ?? .null]) }
 
-    fileprivate init?(_ item: CBOR) {
-        guard case .array(let parts) = item, parts.count >= 2, case .bytes(let digest) = parts[0],
-            digest.count == 32
-        else { return nil }
-        self.digest = digest
-        if parts[1] != .null {
-            guard let known = try? ScriptInterpreter(parts[1]) else { return nil }
-            interpreter = known
-        }
+    fileprivate init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "executable", atLeast: 2)
+        digest = try fields.bytes(0, count: 32)
+        interpreter = try fields.unlessNull(1, as: ScriptInterpreter.init)
     }
 }

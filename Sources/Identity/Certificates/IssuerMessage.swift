@@ -133,7 +133,7 @@ extension IssuerRequest {
         written.known[Key.serves] = .bool(serves)
         written.known[Key.executableDigest] = executableDigest.map { .bytes($0) }
         written.known[Key.interpreter] = interpreter?.item
-        written.known[Key.labels] = .map(labels.map { CBOR.Pair(.text($0.key), .text($0.value)) })
+        written.known[Key.labels] = .members(labels, as: CBOR.text)
         written.known[Key.replicaSlot] = replicaSlot.map { .unsigned(UInt64($0)) }
         return written.encoded()
     }
@@ -164,20 +164,17 @@ extension IssuerRequest {
         self.instance = instance
         self.staticKey = staticKey
         self.signingKey = signingKey
-        workloadVersion = try fields.text(Key.workloadVersion, "workload version")
-        guard workloadVersion.utf8.count <= Limits.versionBytesMaximum else {
-            throw .unexpected(field: "workload version")
-        }
+        workloadVersion = try fields.text(
+            Key.workloadVersion, "workload version", maximum: Limits.versionBytesMaximum)
         configurationHash = try fields.bytes(Key.configurationHash, "configuration hash", count: 32)
         joins = try fields.bool(Key.joins, "joins")
-        isKept = fields[Key.isKept] == .bool(true)
+        isKept = fields.isTrue(Key.isKept)
         serves = try fields.bool(Key.serves, "serves")
         executableDigest =
             fields[Key.executableDigest] == nil
             ? nil : try fields.bytes(Key.executableDigest, "executable digest", count: 32)
         if let item = fields[Key.interpreter] { interpreter = try ScriptInterpreter(item) }
-        guard let item = fields[Key.labels] else { throw .unexpected(field: "labels") }
-        labels = try CertificateContents.labels(item)
+        labels = try fields.members(Key.labels, "labels", as: \.asText)
         guard labels.count <= Limits.certificateListMaximum,
             labels.allSatisfy({ CertificateContents.isLabel($0.key, $0.value) })
         else { throw .unexpected(field: "labels") }
@@ -186,7 +183,7 @@ extension IssuerRequest {
     }
 
     private static func subject(_ fields: CBORFields) throws(CBORError) -> SPIFFEIdentity.Subject {
-        if fields[Key.host] != nil {
+        if fields.has(Key.host) {
             let host = try fields.text(Key.host, "host")
             guard WorkloadName.isLabel(host), fields[Key.namespace] == nil, fields[Key.name] == nil
             else { throw .unexpected(field: "host") }
@@ -235,7 +232,7 @@ extension IssuerAnswer {
                 read = try VersionedFields(
                     canonical: bytes, of: "issuer's answer", keys: Key.refusal...Key.discoveryKey)
             } catch { throw CertificateError(error) }
-            if case .text(let reason)? = read.known[Key.refusal] {
+            if let reason = read.known[Key.refusal]?.asText {
                 self = .refused(reason)
             } else {
                 self = .issued(try IssuerAnswer.issued(read.known))

@@ -177,21 +177,15 @@ extension ManagerRoster {
     var item: CBOR? {
         guard !statements.isEmpty || !forgotten.isEmpty else { return nil }
         let lists = [founding.map(\.encoded), statements.map(\.encoded), forgotten]
-        return .array(lists.map { .array($0.map { .bytes($0) }) })
+        return .array(lists.map { .byteStrings($0) })
     }
 
     /// A bundle is trusted because of where it was found, so no signature is checked again.
     init(_ item: CBOR) throws(CertificateError) {
-        guard case .array(let parts) = item, parts.count >= 3 else { throw .invalid(field: "managers") }
-        var lists: [[[UInt8]]] = []
-        for part in parts.prefix(3) {
-            guard case .array(let items) = part else { throw .invalid(field: "managers") }
-            lists.append(items.compactMap { if case .bytes(let bytes) = $0 { bytes } else { nil } })
-        }
-        founding = try lists[0].map { (bytes) throws(CertificateError) in try Certificate(canonical: bytes) }
-        statements = try lists[1].map { (bytes) throws(CertificateError) in
-            try ManagerStatement(canonical: bytes)
-        }
+        let lists = item.asArray?.prefix(3).compactMap { $0.asArray?.compactMap(\.asBytes) }
+        guard let lists, lists.count == 3 else { throw .invalid(field: "managers") }
+        founding = try lists[0].map(Certificate.init(canonical:))
+        statements = try lists[1].map(ManagerStatement.init(canonical:))
         forgotten = lists[2]
     }
 }

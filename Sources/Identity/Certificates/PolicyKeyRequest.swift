@@ -77,7 +77,7 @@ package struct PolicyKeyRequest: Hashable, Sendable {
     private static func host(
         _ fields: CBORFields, of key: SigningPublicKey
     ) throws(CBORError) -> SigningPublicKey? {
-        guard fields[Key.host] != nil else { return nil }
+        guard fields.has(Key.host) else { return nil }
         let word = try SignedBytes(canonical: try fields.bytes(Key.word, "host's word"))
         guard let host = SigningPublicKey(try fields.bytes(Key.host, "host's key", count: 32)),
             word.body == key.bytes, word.isValid(context: .hostKey, signedBy: host)

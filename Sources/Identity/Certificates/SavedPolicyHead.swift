@@ -21,12 +21,10 @@ package struct SavedPolicyHead: Hashable, Sendable {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), parts.count == 4,
-            parts[0] == .unsigned(SavedPolicyHead.version), case .bytes(let id) = parts[1],
-            let domain = TrustDomainID(id), case .unsigned(let epoch) = parts[2],
-            case .bytes(let hash) = parts[3], let head = PolicyHead(epoch: epoch, hash: hash)
-        else { throw .unexpected(field: "saved policy head") }
-        self.init(domain: domain, head: head)
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "saved policy head", count: 4)
+        try fields.require(fields[0] == .unsigned(SavedPolicyHead.version))
+        domain = try fields.bytes(1, as: TrustDomainID.init)
+        head = try fields.bytes(3) { PolicyHead(epoch: try fields.unsigned(2), hash: $0) }
     }
 
     private static let version: UInt64 = 1

@@ -121,30 +121,22 @@ extension SavedRights {
         let words = line.split(separator: UInt8(ascii: " "), omittingEmptySubsequences: false)
         guard words.count == 2, let text = String(validating: words[0], as: UTF8.self),
             let bytes = [UInt8](hex: text), words[1].elementsEqual(checksum(bytes).utf8),
-            case .array(let parts)? = try? CBOR(canonical: bytes), parts.count >= 3,
-            case .unsigned(let number) = parts[0], let processID = Int32(exactly: number),
-            case .unsigned(let startTime) = parts[1], case .unsigned(let kind) = parts[2]
+            let fields = try? CBORFields(array: CBOR(canonical: bytes))
         else { return nil }
-        let process = ProcessName(processID: processID, startTime: startTime)
-        switch (kind, parts.count) {
-        case (0, 3): return (process, .ended)
-        case (1, 7): return (try? instance(parts)).map { (process, .instance($0)) }
-        case (2, 4):
-            guard case .bytes(let bytes) = parts[3], let grant = IssuerGrant(canonical: bytes) else {
-                return nil
-            }
-            return (process, .grant(grant))
-        default: return nil
-        }
+        return try? (ProcessName(processID: fields.integer(0), startTime: fields.unsigned(1)), right(fields))
     }
 
-    private static func instance(_ parts: [CBOR]) throws(CBORError) -> Instance {
-        guard case .bytes(let bytes) = parts[3], let id = InstanceID(bytes),
-            case .text(let namespace) = parts[4], case .text(let name) = parts[5],
-            let workload = try? WorkloadName(namespace: namespace, name: name),
-            case .bytes(let hash) = parts[6], hash.count == 32
-        else { throw .unexpected(field: "instance") }
-        return Instance(id: id, workload: workload, configurationHash: hash)
+    private static func right(_ fields: CBORFields) throws(CBORError) -> SavedRight {
+        switch (try fields.unsigned(2), fields.count) {
+        case (0, 3): .ended
+        case (1, 7):
+            .instance(
+                try Instance(
+                    id: fields.bytes(3, as: InstanceID.init), workload: fields.workload(4),
+                    configurationHash: fields.bytes(6, count: 32)))
+        case (2, 4): .grant(try fields.bytes(3, as: IssuerGrant.init(canonical:)))
+        default: throw fields.refusal()
+        }
     }
 }
 

@@ -19,19 +19,9 @@ package struct ScriptInterpreter: Hashable, Sendable {
     package var item: CBOR { .array([.text(path), digest.map { .bytes($0) } ?? .null]) }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count == 2, case .text(let path) = parts[0] else {
-            throw .unexpected(field: "interpreter")
-        }
-        var digest: [UInt8]?
-        switch parts[1] {
-        case .bytes(let bytes): digest = bytes
-        case .null: break
-        default: throw .unexpected(field: "interpreter")
-        }
-        guard let known = ScriptInterpreter(path: path, digest: digest) else {
-            throw .unexpected(field: "interpreter")
-        }
-        self = known
+        let fields = try CBORFields(array: item, of: "interpreter", count: 2)
+        let digest = fields[1] == .null ? nil : try fields.bytes(1)
+        self = try fields.text(0) { ScriptInterpreter(path: $0, digest: digest) }
     }
 }
 

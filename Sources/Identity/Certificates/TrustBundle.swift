@@ -65,7 +65,7 @@ package struct TrustBundle: Hashable, Sendable {
         // Earlier releases read no more than eight, and find the others nowhere.
         let roots =
             roster.item == nil ? roster.roots : Array(roster.roots.prefix(Limits.trustBundleRootsMaximum))
-        written.known[Key.roots] = .array(roots.map { .bytes($0.encoded) })
+        written.known[Key.roots] = .byteStrings(roots.map(\.encoded))
         written.known[Key.roster] = roster.item
         written.known[Key.firstID] = firstID.map { .bytes($0.bytes) }
         try self.init(canonical: written.encoded())
@@ -117,8 +117,8 @@ extension TrustBundle {
         switch (sequence, firstID) {
         case (1, nil):
             if let id = TrustDomainID(SHA256.hash(bytes)) { return id }
-        case (2..<UInt64.max, .bytes(let first)):
-            if let id = TrustDomainID(first) { return id }
+        case (2..<UInt64.max, let first?):
+            if let id = first.asBytes.flatMap(TrustDomainID.init) { return id }
         default: break
         }
         throw .unexpected(field: "sequence or first id")

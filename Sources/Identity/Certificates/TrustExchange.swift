@@ -70,9 +70,9 @@ package struct TrustGrant: Hashable, Sendable {
         guard bytes.count <= Limits.trustGrantBytesMaximum else { throw .tooLong(bytes.count) }
         let item: CBOR
         do { item = try CBOR(canonical: bytes) } catch { throw CertificateError(error) }
-        guard case .array(let parts) = item, parts.count == 4, parts[0] == .unsigned(1),
-            case .bytes(let bundle) = parts[1], case .bytes(let key) = parts[2],
-            case .bytes(let issuer) = parts[3], let discoveryKey = DiscoveryKey(key)
+        guard let fields = try? CBORFields(array: item, count: 4), fields[0] == .unsigned(1),
+            let bundle = fields[1]?.asBytes, let discoveryKey = try? DiscoveryKey(fields.bytes(2)),
+            let issuer = fields[3]?.asBytes
         else { throw .invalid(field: "trust grant") }
         self.bundle = try TrustBundle(canonical: bundle)
         self.discoveryKey = discoveryKey

@@ -36,12 +36,9 @@ package struct SignedBytes: Hashable, Sendable {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), parts.count == 2,
-            case .bytes(let body) = parts[0], case .bytes(let signature) = parts[1],
-            signature.count == 64
-        else { throw .unexpected(field: "signed structure") }
-        self.body = body
-        self.signature = signature
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "signed structure", count: 2)
+        body = try fields.bytes(0)
+        signature = try fields.bytes(1, count: 64)
     }
 
     package func encoded() -> [UInt8] { CBOR.array([.bytes(body), .bytes(signature)]).encoded() }

@@ -15,8 +15,6 @@ extension Limits {
     /// A label's name, a label's value.
     package static let labelBytesMaximum = 63
     package static let topicNameBytesMaximum = 255
-    /// The last moment of the year 9999, in milliseconds since 1970: the end of what a certificate says.
-    package static let wallTimeMaximum: UInt64 = 253_402_300_799_999
     /// What a certificate's not-before lies ahead of its issue, for peers whose clocks are slow.
     package static let certificateBackdating = MonotonicTime.Span.seconds(300)
     package static let leafLifetime = MonotonicTime.Span.seconds(3600)

@@ -44,7 +44,7 @@ extension BuilderReport {
                 .unsigned(3), .text(network.datapath.rawValue), .bool(network.hasTAP),
                 .bool(network.hasIPv6),
             ]).encoded()
-        case .initial(let id): CBOR.array([.unsigned(4), .signed(id)]).encoded()
+        case .initial(let id): CBOR.array([.unsigned(4), .bitPattern(id)]).encoded()
         case .failed(let why): CBOR.array([.unsigned(5), .text(why)]).encoded()
         case .dials: CBOR.array([.unsigned(6)]).encoded()
         case .packets: CBOR.array([.unsigned(7)]).encoded()
@@ -52,24 +52,20 @@ extension BuilderReport {
     }
 
     init?(_ bytes: [UInt8]) {
-        guard case .array(let parts)? = try? CBOR(canonical: bytes) else { return nil }
-        switch (parts.first, parts.count) {
-        case (.unsigned(6), 1): self = .dials
-        case (.unsigned(7), 1): self = .packets
-        case (.unsigned(3), 4):
-            guard case .text(let name) = parts[1], case .bool(let hasTAP) = parts[2],
-                case .bool(let hasIPv6) = parts[3],
-                let datapath = WorkloadConfiguration.Datapath(rawValue: name)
-            else { return nil }
-            self = .network(SidecarNetwork(datapath: datapath, hasTAP: hasTAP, hasIPv6: hasIPv6))
-        case (.unsigned(4), 2):
-            guard let id = parts[1].int32 else { return nil }
-            self = .initial(processID: id)
-        case (.unsigned(5), 2):
-            guard case .text(let why) = parts[1] else { return nil }
-            self = .failed(why)
-        default: return nil
-        }
+        do throws(CBORError) {
+            let (kind, fields) = try CBORFields.message(bytes)
+            switch (kind, fields.count) {
+            case (3, 3):
+                self = .network(
+                    try SidecarNetwork(
+                        datapath: fields.choice(0), hasTAP: fields.bool(1), hasIPv6: fields.bool(2)))
+            case (4, 1): self = .initial(processID: try fields.bitPattern(0))
+            case (5, 1): self = .failed(try fields.text(0))
+            case (6, 0): self = .dials
+            case (7, 0): self = .packets
+            default: return nil
+            }
+        } catch { return nil }
     }
 }
 
@@ -78,27 +74,26 @@ extension InitReport {
         switch self {
         case .prepared: CBOR.array([.unsigned(1)]).encoded()
         case .failed(let why): CBOR.array([.unsigned(2), .text(why)]).encoded()
-        case .notExecuted(let code): CBOR.array([.unsigned(3), .signed(code)]).encoded()
-        case .stopped(let signal): CBOR.array([.unsigned(4), .signed(signal)]).encoded()
+        case .notExecuted(let code): CBOR.array([.unsigned(3), .bitPattern(code)]).encoded()
+        case .stopped(let signal): CBOR.array([.unsigned(4), .bitPattern(signal)]).encoded()
         case .continued: CBOR.array([.unsigned(5)]).encoded()
-        case .ended(let status): CBOR.array([.unsigned(6), .signed(status)]).encoded()
+        case .ended(let status): CBOR.array([.unsigned(6), .bitPattern(status)]).encoded()
         }
     }
 
     init?(_ bytes: [UInt8]) {
-        guard case .array(let parts)? = try? CBOR(canonical: bytes) else { return nil }
-        let number = parts.count == 2 ? parts[1].int32 : nil
-        switch (parts.first, parts.count, number) {
-        case (.unsigned(1), 1, _): self = .prepared
-        case (.unsigned(2), 2, _):
-            guard case .text(let why) = parts[1] else { return nil }
-            self = .failed(why)
-        case (.unsigned(3), 2, let code?): self = .notExecuted(code: code)
-        case (.unsigned(4), 2, let signal?): self = .stopped(signal: signal)
-        case (.unsigned(5), 1, _): self = .continued
-        case (.unsigned(6), 2, let status?): self = .ended(waitStatus: status)
-        default: return nil
-        }
+        do throws(CBORError) {
+            let (kind, fields) = try CBORFields.message(bytes)
+            switch (kind, fields.count) {
+            case (1, 0): self = .prepared
+            case (2, 1): self = .failed(try fields.text(0))
+            case (3, 1): self = .notExecuted(code: try fields.bitPattern(0))
+            case (4, 1): self = .stopped(signal: try fields.bitPattern(0))
+            case (5, 0): self = .continued
+            case (6, 1): self = .ended(waitStatus: try fields.bitPattern(0))
+            default: return nil
+            }
+        } catch { return nil }
     }
 }
 
@@ -107,42 +102,25 @@ extension InitOrder {
         switch self {
         case .forward(let signal, let value):
             CBOR.array([
-                .unsigned(1), .signed(signal),
+                .unsigned(1), .bitPattern(signal),
                 value.map { .unsigned(UInt64(bitPattern: $0)) } ?? .null,
             ]).encoded()
-        case .hangUp(let signal): CBOR.array([.unsigned(2), .signed(signal)]).encoded()
+        case .hangUp(let signal): CBOR.array([.unsigned(2), .bitPattern(signal)]).encoded()
         case .serve: CBOR.array([.unsigned(3)]).encoded()
         }
     }
 
     init?(_ bytes: [UInt8]) {
-        guard case .array(let parts)? = try? CBOR(canonical: bytes) else { return nil }
-        if parts == [.unsigned(3)] {
-            self = .serve
-            return
-        }
-        guard parts.count >= 2, let signal = parts[1].int32 else { return nil }
-        switch (parts[0], parts.count) {
-        case (.unsigned(1), 3):
-            switch parts[2] {
-            case .null: self = .forward(signal: signal, value: nil)
-            case .unsigned(let value): self = .forward(signal: signal, value: Int64(bitPattern: value))
+        do throws(CBORError) {
+            let (kind, fields) = try CBORFields.message(bytes)
+            switch (kind, fields.count) {
+            case (1, 2):
+                let value = fields[1] == .null ? nil : Int64(bitPattern: try fields.unsigned(1))
+                self = .forward(signal: try fields.bitPattern(0), value: value)
+            case (2, 1): self = .hangUp(signal: try fields.bitPattern(0))
+            case (3, 0): self = .serve
             default: return nil
             }
-        case (.unsigned(2), 2): self = .hangUp(signal: signal)
-        default: return nil
-        }
-    }
-}
-
-extension CBOR {
-    /// A 32-bit number by its bits.
-    fileprivate static func signed(_ value: Int32) -> CBOR {
-        .unsigned(UInt64(UInt32(bitPattern: value)))
-    }
-
-    fileprivate var int32: Int32? {
-        guard case .unsigned(let value) = self, let bits = UInt32(exactly: value) else { return nil }
-        return Int32(bitPattern: bits)
+        } catch { return nil }
     }
 }

@@ -74,7 +74,7 @@ extension HostDuty {
     static func set(_ name: String, _ duty: HostStatus.Duty, _ options: ReportOptions) throws -> Answer {
         let hosts = try DomainHosts.needed(options.place.value)
         // One that was given up while it was only cut off takes part again by this order.
-        let former = try hosts.placed().formerHosts.compactMap { try? HostStatus(canonical: $0) }.first {
+        let former = try hosts.placed().formerStatuses.first {
             $0.host == name
         }
         try hosts.send(

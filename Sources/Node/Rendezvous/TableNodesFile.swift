@@ -17,10 +17,10 @@ struct TableNodesFile {
     func read(of bootstrap: [String]) -> [Place] {
         do throws(FileError) {
             guard let bytes = try FileBytes.readPrivate(path, limit: Self.byteCountMaximum),
-                case .array(let parts)? = try? CBOR(canonical: bytes), parts.count >= 3,
-                parts[0] == .unsigned(Self.schema), parts[1] == .array(bootstrap.map { .text($0) })
+                let (schema, fields) = try? CBORFields.message(bytes), schema == Self.schema,
+                fields[0] == .texts(bootstrap)
             else { return [] }
-            return [Place](parts[2], atMost: RendezvousLimits.entriesMaximum) ?? []
+            return [Place](fields[1], atMost: RendezvousLimits.entriesMaximum) ?? []
         } catch {
             logger.notice("\(error); hosts are looked for by the usual nodes")
             return []
@@ -30,7 +30,7 @@ struct TableNodesFile {
     /// Its loss costs the next search a moment.
     func keep(_ places: [Place], of bootstrap: [String]) {
         let bytes = CBOR.array([
-            .unsigned(Self.schema), .array(bootstrap.map { .text($0) }), places.item,
+            .unsigned(Self.schema), .texts(bootstrap), places.item,
         ]).encoded()
         do throws(FileError) {
             try Directory.makePrivate(Directory.parent(of: path))

@@ -183,18 +183,17 @@ package struct AlertLedger: Hashable, Sendable {
 
     var item: CBOR {
         .array([
-            .array(incidents.map(\.item)), .members(seen.mapValues { .unsigned($0) }),
-            .members(duties.mapValues { .array([.unsigned($0.turn), .text($0.host)]) }),
+            .array(incidents.map(\.item)), .members(seen, as: CBOR.unsigned),
+            .members(duties) { .array([.unsigned($0.turn), .text($0.host)]) },
         ])
     }
 
-    init(_ item: CBOR) {
-        let parts = item.elements
-        guard parts.count >= 3 else { return }
-        incidents = parts[0].elements.compactMap(Incident.init)
-        seen = parts[1].members.compactMapValues(\.asNumber)
-        duties = parts[2].members.compactMapValues { duty in
-            guard let turn = duty.elements.first?.asNumber, let host = duty.elements.last?.asText else {
+    init(_ item: CBOR?) {
+        guard let fields = try? CBORFields(array: item, atLeast: 3) else { return }
+        incidents = fields.understood(0, as: Incident.init)
+        seen = fields.understoodMembers(1, as: \.asCounter)
+        duties = fields.understoodMembers(2) { duty in
+            guard let turn = duty.asArray?.first?.asCounter, let host = duty.asArray?.last?.asText else {
                 return nil
             }
             return Duty(turn: turn, host: host)
@@ -206,18 +205,19 @@ extension Incident {
     var item: CBOR {
         .array([
             .text(origin), .unsigned(number), trouble.item, since.item, end?.item ?? .null,
-            doubtedLife.map { .unsigned($0) } ?? .null, .members(told.mapValues { .unsigned($0) }),
+            doubtedLife.map { .unsigned($0) } ?? .null, .members(told, as: CBOR.unsigned),
         ])
     }
 
     init?(_ item: CBOR) {
-        let parts = item.elements
-        guard parts.count >= 7, let origin = parts[0].asText, let number = parts[1].asNumber,
-            let trouble = Trouble(parts[2]), let since = WallTime(parts[3])
+        guard let fields = try? CBORFields(array: item, atLeast: 7), let origin = fields[0]?.asText,
+            let number = fields[1]?.asCounter,
+            let trouble = fields[2].flatMap(Trouble.init), let since = WallTime(fields[3])
         else { return nil }
         self.init(origin: origin, number: number, trouble, since: since)
-        (end, doubtedLife) = (WallTime(parts[4]), parts[5].asNumber)
-        told = parts[6].members.compactMapValues(\.asNumber)
+        end = WallTime(fields[4])
+        doubtedLife = fields[5]?.asCounter
+        told = fields.understoodMembers(6, as: \.asCounter)
     }
 }
 

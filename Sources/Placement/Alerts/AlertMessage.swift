@@ -26,11 +26,12 @@ package struct AlertMessage: Hashable, Sendable {
     }
 
     package init?(canonical bytes: [UInt8]) {
-        guard let parts = CBOR.elements(of: bytes, atLeast: 5), let incident = Incident(parts[0]),
-            let receiver = AlertReceiver(parts[2]), let sender = parts[3].asText
+        guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 5),
+            let incident = fields[0].flatMap(Incident.init),
+            let receiver = fields[2].flatMap(AlertReceiver.init), let sender = fields[3]?.asText
         else { return nil }
-        self.init(incident, isEnd: parts[1] == .bool(true), to: receiver, from: sender)
-        isProbe = parts[4] == .bool(true)
+        self.init(incident, isEnd: fields.isTrue(1), to: receiver, from: sender)
+        isProbe = fields.isTrue(4)
     }
 }
 

@@ -54,19 +54,18 @@ package struct AlertReceiver: Hashable, Sendable {
     var item: CBOR {
         .array([
             .text(form.rawValue), .text(address), .texts(recipients),
-            .members(options.mapValues { .text($0) }),
+            .members(options, as: CBOR.text),
             .texts(kinds), .texts(names),
         ])
     }
 
     init?(_ item: CBOR) {
-        let parts = item.elements
-        guard parts.count >= 6, let form = parts[0].asText.flatMap(Form.init), let address = parts[1].asText
-        else { return nil }
-        self.init(form, address)
-        recipients = parts[2].elements.compactMap(\.asText)
-        options = parts[3].members.compactMapValues(\.asText)
-        (kinds, names) = (parts[4].elements.compactMap(\.asText), parts[5].elements.compactMap(\.asText))
+        guard let fields = try? CBORFields(array: item, atLeast: 6) else { return nil }
+        try? self.init(fields.choice(0), fields.text(1))
+        recipients = fields.understood(2, as: \.asText)
+        options = fields.understoodMembers(3, as: \.asText)
+        kinds = fields.understood(4, as: \.asText)
+        names = fields.understood(5, as: \.asText)
     }
 }
 
@@ -85,10 +84,11 @@ package struct AlertSettings: Hashable, Sendable {
     package func encoded() -> [UInt8] { CBOR.array([time.item, .array(receivers.map(\.item))]).encoded() }
 
     package init?(canonical bytes: [UInt8]) {
-        guard let parts = CBOR.elements(of: bytes, atLeast: 2), let time = WallTime(parts[0]) else {
-            return nil
-        }
-        (self.time, receivers) = (time, parts[1].elements.compactMap(AlertReceiver.init))
+        guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 2),
+            let time = WallTime(fields[0])
+        else { return nil }
+        self.time = time
+        receivers = fields.understood(1, as: AlertReceiver.init)
     }
 }
 

@@ -23,18 +23,21 @@ package struct AlertStatus: Hashable, Sendable {
     package func encoded() -> [UInt8] {
         CBOR.array([
             ledger.item, .unsigned(revision), settingsTime.item, .texts(senders), .texts(behind),
-            .array(troubles.map(\.item)), .members(failures.mapValues { .text($0) }),
+            .array(troubles.map(\.item)), .members(failures, as: CBOR.text),
         ]).encoded()
     }
 
     package init?(canonical bytes: [UInt8]) {
-        guard let parts = CBOR.elements(of: bytes, atLeast: 7), let time = WallTime(parts[2]) else {
-            return nil
-        }
-        (ledger, revision, settingsTime) = (AlertLedger(parts[0]), parts[1].asNumber ?? 0, time)
-        (senders, behind) = (parts[3].elements.compactMap(\.asText), parts[4].elements.compactMap(\.asText))
-        troubles = parts[5].elements.compactMap(Trouble.init)
-        failures = parts[6].members.compactMapValues(\.asText)
+        guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 7),
+            let time = WallTime(fields[2])
+        else { return nil }
+        ledger = AlertLedger(fields[0])
+        revision = fields[1]?.asCounter ?? 0
+        settingsTime = time
+        senders = fields.understood(3, as: \.asText)
+        behind = fields.understood(4, as: \.asText)
+        troubles = fields.understood(5, as: Trouble.init)
+        failures = fields.understoodMembers(6, as: \.asText)
     }
 }
 

@@ -21,10 +21,11 @@ package struct ManagerRecord: Hashable, Sendable {
 
     /// The settings and the ledger; nil where they aren't sealed for this reader.
     package func open(by reader: SealKey) -> (settings: AlertSettings, ledger: AlertLedger)? {
-        guard let bytes = reader.open(sealed), let parts = CBOR.elements(of: bytes, atLeast: 2),
-            let settings = parts[0].asBytes.flatMap(AlertSettings.init(canonical:))
+        guard let bytes = reader.open(sealed),
+            let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 2),
+            let settings = try? AlertSettings(canonical: fields.bytes(0))
         else { return nil }
-        return (settings, AlertLedger(parts[1]))
+        return (settings, AlertLedger(fields[1]))
     }
 
     package static func signed(
@@ -43,9 +44,9 @@ package struct ManagerRecord: Hashable, Sendable {
     package init?(canonical bytes: [UInt8], _ trust: OrderTrust, at now: WallTime) {
         guard let (body, certificate) = trust.record(bytes, context: .managerRecord, at: now),
             certificate.manages,
-            let parts = CBOR.elements(of: body, atLeast: 4), let host = parts[0].asText,
-            let revision = parts[1].asNumber, let key = parts[2].asBytes.flatMap(X25519PublicKey.init),
-            let sealed = parts[3].asBytes
+            let fields = try? CBORFields(array: CBOR(canonical: body)), let host = fields[0]?.asText,
+            let revision = fields[1]?.asCounter, let key = try? X25519PublicKey(fields.bytes(2)),
+            let sealed = fields[3]?.asBytes
         else { return nil }
         (self.host, self.revision, sealKey, self.certificate, self.sealed) = (
             host, revision, key, certificate, sealed

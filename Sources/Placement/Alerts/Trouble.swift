@@ -44,7 +44,7 @@ package struct Trouble: Hashable, Sendable {
 
     /// Nil also for a kind of a later release.
     package init?(_ item: CBOR) {
-        let parts = item.elements.compactMap(\.asText)
+        let parts = item.asArray?.compactMap(\.asText) ?? []
         guard parts.count >= 4, let kind = Kind(rawValue: parts[0]) else { return nil }
         self.init(kind, parts[1], on: parts[2].cut(to: 64), parts[3])
     }
@@ -63,9 +63,9 @@ package struct HostReport: Hashable, Sendable {
     package var item: CBOR { .array([.unsigned(revision), .array(troubles.map(\.item))]) }
 
     package init?(_ item: CBOR) {
-        let parts = item.elements
-        guard parts.count >= 2, let revision = parts[0].asNumber else { return nil }
-        self.init(revision: revision, troubles: parts[1].elements.compactMap(Trouble.init))
+        guard let fields = try? CBORFields(array: item, atLeast: 2), let revision = fields[0]?.asCounter
+        else { return nil }
+        self.init(revision: revision, troubles: fields.understood(1, as: Trouble.init))
     }
 }
 

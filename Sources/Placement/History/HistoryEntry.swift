@@ -56,19 +56,33 @@ extension HistoryEntry {
         .array([
             time.item, count > 1 ? first.item : .null, .unsigned(count), .text(kind), .text(name),
             .unsigned(UInt64(instance)), .text(text), .text(output),
-            .map(details.map { CBOR.Pair(.text($0.key), .text($0.value)) }),
+            .members(details, as: CBOR.text),
         ])
     }
 
     init?(_ item: CBOR) {
-        guard case .array(let parts) = item, parts.count >= 9, let time = WallTime(parts[0]),
-            case .unsigned(let count) = parts[2], count < 1 << 40, case .text(let kind) = parts[3],
-            case .text(let name) = parts[4], case .unsigned(let instance) = parts[5],
-            case .text(let text) = parts[6], case .text(let output) = parts[7]
-        else { return nil }
-        (self.time, first, self.count, self.kind) = (time, WallTime(parts[1]) ?? time, count, kind)
-        (self.name, self.instance, self.text, self.output) = (name, UInt32(clamping: instance), text, output)
-        details = parts[8].members.compactMapValues(\.asText)
+        guard let fields = try? CBORFields(array: item, atLeast: 9), let time = WallTime(fields[0]) else {
+            return nil
+        }
+        self.time = time
+        first = WallTime(fields[1]) ?? time
+        do {
+            count = try fields.unsigned(2, below: 1 << 40)
+            kind = try fields.text(3)
+            name = try fields.text(4)
+            instance = UInt32(clamping: try fields.unsigned(5))
+            text = try fields.text(6)
+            output = try fields.text(7)
+        } catch { return nil }
+        details = fields.understoodMembers(8, as: \.asText)
+    }
+}
+
+extension WallTime {
+    /// A time in the history or in an alert. Their limit is lower than `millisecondsMaximum`.
+    init?(_ item: CBOR?) {
+        guard let time = item?.asWallTime, time.milliseconds < 1 << 47 else { return nil }
+        self = time
     }
 }
 

@@ -32,7 +32,7 @@ package struct HistoryPage: Hashable, Sendable {
     }
 
     package static func hash(of readers: [X25519PublicKey]) -> UInt64 {
-        CBOR.array(readers.map { .bytes($0.bytes) }).shortHash >> 2
+        CBOR.byteStrings(readers.map(\.bytes)).shortHash >> 2
     }
 
     package var withoutOutputs: [HistoryEntry] {
@@ -57,7 +57,7 @@ package struct HistoryPage: Hashable, Sendable {
     /// Gives the entries their outputs back, where it is sealed for this reader.
     package mutating func open(by reader: SealKey?) {
         guard isSealed, let bytes = reader?.open(sealed),
-            let outputs = CBOR.elements(of: bytes, atLeast: entries.count)
+            let outputs = try? CBOR(canonical: bytes).asArray ?? [], outputs.count >= entries.count
         else { return }
         for index in entries.indices { entries[index].output = outputs[index].asText ?? "" }
         sealed = []
@@ -69,11 +69,14 @@ package struct HistoryPage: Hashable, Sendable {
     }
 
     package init?(canonical bytes: [UInt8]) {
-        guard bytes.count <= Limits.sharedPageBytesMaximum, let parts = CBOR.elements(of: bytes, atLeast: 4)
+        guard bytes.count <= Limits.sharedPageBytesMaximum,
+            let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 4)
         else { return nil }
-        entries = parts[0].elements.compactMap(HistoryEntry.init)
-        guard entries.count == parts[0].elements.count else { return nil }
-        (writer, readers, sealed) = (parts[1].asNumber ?? 0, parts[2].asNumber ?? 0, parts[3].asBytes ?? [])
+        entries = fields.understood(0, as: HistoryEntry.init)
+        guard entries.count == fields[0]?.asArray?.count ?? 0 else { return nil }
+        writer = fields[1]?.asCounter ?? 0
+        readers = fields[2]?.asCounter ?? 0
+        sealed = fields[3]?.asBytes ?? []
     }
 }
 

@@ -83,23 +83,19 @@ extension LeaseTerm {
     var item: CBOR { .array([.unsigned(epoch), .text(holder)]) }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 2, case .unsigned(let epoch) = parts[0],
-            case .text(let holder) = parts[1], epoch < 1 << 62
-        else { throw .unexpected(field: "term") }
-        self.init(epoch: epoch, holder: holder)
+        let fields = try CBORFields(array: item, of: "term")
+        try self.init(epoch: fields.unsigned(0, below: 1 << 62), holder: fields.text(1))
     }
 }
 
 extension LeaseVoters {
-    var item: CBOR { .array([.array(hosts.map { .text($0) }), term.item, .unsigned(version)]) }
+    var item: CBOR { .array([.texts(hosts), term.item, .unsigned(version)]) }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 3, case .unsigned(let version) = parts[2],
-            version < 1 << 62
-        else { throw .unexpected(field: "voters") }
-        self.init(
-            hosts: Set(try VolumeRecord.texts(parts[0])).sorted(), term: try LeaseTerm(parts[1]),
-            version: version)
+        let fields = try CBORFields(array: item, of: "voters")
+        hosts = Set(try fields.texts(0, "names")).sorted()
+        term = try LeaseTerm(fields.item(1))
+        version = try fields.unsigned(2, below: 1 << 62)
     }
 }
 
@@ -107,11 +103,10 @@ extension LeaseRecord {
     package var item: CBOR { .array([origin.item, promise.item, voters.item]) }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 3, let origin = LeaseOrigin(parts[0]) else {
-            throw .unexpected(field: "lease")
-        }
-        self.init(origin)
-        (promise, voters) = (try LeaseTerm(parts[1]), try LeaseVoters(parts[2]))
+        let fields = try CBORFields(array: item, of: "lease")
+        origin = try LeaseOrigin(fields.item(0))
+        promise = try LeaseTerm(fields.item(1))
+        voters = try LeaseVoters(fields.item(2))
     }
 }
 
@@ -119,9 +114,10 @@ extension LeaseStatus {
     var item: CBOR { .array([record.item, .bool(isHeld), lapsed?.item ?? .null]) }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 3 else { throw .unexpected(field: "lease") }
-        self.init(try LeaseRecord(parts[0]))
-        (isHeld, lapsed) = (parts[1] == .bool(true), try? LeaseTerm(parts[2]))
+        let fields = try CBORFields(array: item, of: "lease", atLeast: 3)
+        record = try LeaseRecord(fields.item(0))
+        isHeld = fields.isTrue(1)
+        lapsed = try? LeaseTerm(fields.item(2))
     }
 }
 
@@ -134,13 +130,10 @@ extension LeaseMessage {
     }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 7, case .unsigned(let number) = parts[0],
-            let kind = Kind(rawValue: number), case .text(let sender) = parts[1],
-            let origin = LeaseOrigin(parts[2]), case .unsigned(let run) = parts[5],
-            case .unsigned(let time) = parts[6]
-        else { throw .unexpected(field: "message of a lease") }
-        self.init(
-            kind: kind, sender: sender, origin: origin, term: try LeaseTerm(parts[3]),
-            voters: try LeaseVoters(parts[4]), run: run, time: MonotonicTime(nanoseconds: time))
+        let fields = try CBORFields(array: item, of: "message of a lease")
+        try self.init(
+            kind: fields.choice(0), sender: fields.text(1), origin: LeaseOrigin(fields.item(2)),
+            term: LeaseTerm(fields.item(3)), voters: LeaseVoters(fields.item(4)), run: fields.unsigned(5),
+            time: MonotonicTime(nanoseconds: fields.unsigned(6)))
     }
 }

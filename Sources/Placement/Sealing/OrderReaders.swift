@@ -100,7 +100,7 @@ extension OrderTrust {
         -> (body: [UInt8], certificate: Certificate)?
     {
         guard let certificate = PlacementOrder.certificate(of: bytes), stands(by: certificate, at: now),
-            let first = CBOR.elements(of: bytes, atLeast: 2)?[0].asBytes,
+            let first = try? CBORFields(array: CBOR(canonical: bytes)).bytes(0),
             let signed = try? SignedBytes(canonical: first),
             signed.isValid(context: context, signedBy: certificate.signingKey)
         else { return nil }

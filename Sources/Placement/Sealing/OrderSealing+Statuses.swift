@@ -22,9 +22,11 @@ extension OrderSealing {
             text = OrderSealing.placeholder
         }
         let bytes = status.encoded()
-        guard !texts.isEmpty, case .map(let pairs)? = try? CBOR(canonical: bytes) else { return bytes }
+        guard !texts.isEmpty, var fields = try? CBORFields(CBOR(canonical: bytes), of: "host status")
+        else { return bytes }
         let seals: [CBOR] = texts.map { .bytes(seal(CBOR.array($0.value).encoded(), about: $0.key)) }
-        return CBOR.map(pairs + [CBOR.Pair(.unsigned(OrderSealing.textsKey), .array(seals))]).encoded()
+        fields[OrderSealing.textsKey] = .array(seals)
+        return fields.item.encoded()
     }
 
     /// Nil where it can't be read.
@@ -44,10 +46,11 @@ extension OrderSealing {
     private func sealedTexts(in status: [UInt8]) -> [UInt64: String] {
         let fields = try? CBORFields(try CBOR(canonical: status), of: "host status")
         var texts: [UInt64: String] = [:]
-        for seal in (fields?[OrderSealing.textsKey]?.elements ?? []).prefix(OrderSealing.sealsMaximum) {
+        for seal in (fields?[OrderSealing.textsKey]?.asArray ?? []).prefix(OrderSealing.sealsMaximum) {
             let content: [UInt8] = seal.asBytes.flatMap { open($0) } ?? []
-            for pair in (CBOR.elements(of: content, atLeast: 1) ?? []).map(\.elements) where pair.count >= 2 {
-                texts[pair[0].asNumber ?? 0] = pair[1].asText
+            for item in (try? CBOR(canonical: content).asArray) ?? [] {
+                guard let pair = try? CBORFields(array: item, atLeast: 2) else { continue }
+                texts[pair[0]?.asCounter ?? 0] = pair[1]?.asText
             }
         }
         return texts

@@ -118,7 +118,8 @@ package struct OrderSealing {
     /// - Returns: nil where it has neither a seal for this host nor an outline.
     package mutating func open(_ value: [UInt8], under key: String) -> [UInt8]? {
         doubt(key)
-        guard let parts = CBOR.elements(of: value, atLeast: 3), let seal = parts[2].asBytes else {
+        guard let fields = try? CBORFields(array: CBOR(canonical: value)), let seal = fields[2]?.asBytes
+        else {
             stored[key] = PlacementOrder(accepted: value).flatMap { order in
                 order.spec?.isOutline == false ? Stored(issuedAt: order.issuedAt) : nil
             }
@@ -129,11 +130,11 @@ package struct OrderSealing {
         var entry = Stored(
             issuedAt: (order ?? outline)?.issuedAt, hints: SealKey.hints(in: seal), isReadable: bytes != nil)
         if let outline, outline.key == (order ?? outline).key, outline.issuedAt == entry.issuedAt {
-            entry.outline = (outline.version, Array(parts[..<2]))
+            entry.outline = (outline.version, Array(fields.elements[..<2]))
         }
         // An order of a later release is left to the hosts that understand it.
         stored[key] = bytes != nil && order == nil ? nil : entry
-        return bytes ?? (parts[0] == .bytes([]) ? nil : value)
+        return bytes ?? (fields[0] == .bytes([]) ? nil : value)
     }
 
     /// An order that this host holds, as the store is to have it.
@@ -143,8 +144,8 @@ package struct OrderSealing {
         else { return bytes }
         var parts: [CBOR]?
         if let own = signer(of: order, bytes), let signer = own.signer {
-            parts = CBOR.elements(
-                of: order.outline.signed(by: signer, certificate: own.certificate), atLeast: 2)
+            let outline = order.outline.signed(by: signer, certificate: own.certificate)
+            parts = try? CBOR(canonical: outline).asArray
         } else {
             parts =
                 storedOutline(of: order, under: order.key)

@@ -24,10 +24,10 @@ package struct SealKey: Sendable {
 
     /// Nil where it is damaged, or wasn't sealed for this reader.
     package func open(_ bytes: [UInt8]) -> [UInt8]? {
-        guard let parts = CBOR.elements(of: bytes, atLeast: 4), case let hint = publicKey.hint,
-            let wrapped = parts[2].elements.compactMap(\.asBytes).first(where: { $0.starts(with: hint) }),
-            let sealer = parts[0].asBytes.flatMap(X25519PublicKey.init), let number = parts[1].asNumber,
-            let sealed = parts[3].asBytes,
+        guard let fields = try? CBORFields(array: CBOR(canonical: bytes)), case let hint = publicKey.hint,
+            let wrapped = fields.understood(2, as: \.asBytes).first(where: { $0.starts(with: hint) }),
+            let sealer = try? X25519PublicKey(fields.bytes(0)), let number = fields[1]?.asCounter,
+            let sealed = fields[3]?.asBytes,
             let key = try? pair.cipher(with: sealer, bound: sealer.bytes + publicKey.bytes)?
                 .open(nonce: number, associatedData: [], ciphertext: Array(wrapped[hint.count...])),
             key.count == AEAD.keyByteCount
@@ -38,8 +38,8 @@ package struct SealKey: Sendable {
 
     /// Of the readers that a seal names.
     static func hints(in bytes: [UInt8]) -> Set<[UInt8]> {
-        let entries: [CBOR] = CBOR.elements(of: bytes, atLeast: 4)?[2].elements ?? []
-        return Set(entries.compactMap(\.asBytes).map { Array($0.prefix(X25519PublicKey.hintBytes)) })
+        guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 4) else { return [] }
+        return Set(fields.understood(2, as: \.asBytes).map { Array($0.prefix(X25519PublicKey.hintBytes)) })
     }
 }
 

@@ -93,7 +93,7 @@ struct HostTroubles {
         }
         let sites = FileBytes.read(
             paths.siteTroublesFile, limit: Limits.alertFileBytesMaximum, followsLink: false)
-        guard case .array(let items)? = sites.flatMap({ try? CBOR(canonical: $0) }) else { return found }
+        guard let sites, let items = try? CBOR(canonical: sites).asArray else { return found }
         return found
             + items.compactMap(Trouble.init).map { Trouble(.certificate, $0.name, on: host, $0.text) }
     }

@@ -23,8 +23,8 @@ struct InstanceSearch {
             for name in FileBytes.names(in: folder) {
                 guard
                     let record = FileBytes.read("\(folder)/\(name)/launch", limit: 4096, followsLink: false),
-                    case .array(let parts)? = try? CBOR(canonical: record),
-                    parts.first == .unsigned(UInt64(process))
+                    let fields = try? CBORFields(array: CBOR(canonical: record)),
+                    fields[0] == .unsigned(UInt64(process))
                 else { continue }
                 let path = "\(folder)/\(name)/\(MeshPaths.ordersSocketName)"
                 found[process] = path

@@ -54,8 +54,7 @@ extension InstanceSearch {
             let record = path("launch", of: process).flatMap({
                 FileBytes.read($0, limit: 4096, followsLink: false)
             }),
-            case .array(let parts)? = try? CBOR(canonical: record), parts.count > 3,
-            case .unsigned(let speech) = parts[3]
+            let speech = try? CBORFields(array: CBOR(canonical: record)).unsigned(3)
         else { return 0 }
         return speech
     }

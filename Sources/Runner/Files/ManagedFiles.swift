@@ -116,13 +116,12 @@ struct ManagedFiles {
 
     private static func read(_ path: String) -> Known? {
         guard let bytes = FileBytes.read(path, limit: Limits.runnerFrameBytesMaximum, followsLink: false),
-            case .array(let parts)? = try? CBOR(canonical: bytes), parts.count >= 2,
-            case .bytes(let content) = parts[0], case .bool(let isWanted) = parts[1],
-            let spec = try? WorkloadSpec(canonical: content)
+            let fields = try? CBORFields(array: CBOR(canonical: bytes)),
+            let spec = try? WorkloadSpec(canonical: fields.bytes(0)), let isWanted = fields[1]?.asBool
         else { return nil }
         var known = Known(spec: spec, number: 0, isWanted: isWanted)
-        guard parts.count >= 4, case .unsigned(let version) = parts[3] else { return known }
-        if case .unsigned(let epoch) = parts[2] {
+        guard let version = fields[3]?.asUnsigned else { return known }
+        if let epoch = fields[2]?.asUnsigned {
             known.placement = InstanceSupervisor.Placement(.domain, epoch: epoch, version: version)
         } else {
             known.placement = InstanceSupervisor.Placement(.host, epoch: 1, version: version)

@@ -16,12 +16,8 @@ struct VolumeUses {
         self.paths = paths
         let bytes = FileBytes.read(
             paths.volumeUsesFile, limit: Limits.runnerFrameBytesMaximum, followsLink: false)
-        guard let bytes, case .map(let pairs)? = try? CBOR(canonical: bytes) else { return }
-        for pair in pairs {
-            if case .text(let volume) = pair.key, case .unsigned(let time) = pair.value {
-                noted[volume] = time
-            }
-        }
+        guard let bytes, let members = try? CBOR(canonical: bytes).asMembers else { return }
+        noted = members.compactMapValues(\.asUnsigned)
     }
 
     /// A program that has them begins, or has ended.
@@ -29,9 +25,9 @@ struct VolumeUses {
         guard !volumes.isEmpty else { return }
         for volume in volumes { noted[volume] = UInt64(clamping: time.seconds) }
         noted = noted.filter { FileFacts.changeTime(folder(of: $0.key)) != nil || volumes.contains($0.key) }
-        let pairs = noted.map { CBOR.Pair(.text($0.key), .unsigned($0.value)) }
+        let bytes = CBOR.members(noted, as: CBOR.unsigned).encoded()
         // On a full disk the volume's own folder tells nearly the same.
-        try? FileBytes.replace(paths.volumeUsesFile, with: CBOR.map(pairs).encoded(), isDurable: false)
+        try? FileBytes.replace(paths.volumeUsesFile, with: bytes, isDurable: false)
     }
 
     /// - Parameter inUse: those whose programs run now.

@@ -80,12 +80,11 @@ struct Leases {
     }
 
     /// - Parameter parts: of a message on the channel of the heartbeats.
-    mutating func hear(_ parts: [CBOR]) {
-        guard parts.count >= 2, parts[0] == Leases.tag, case .array(let items) = parts[1] else { return }
-        for case .array(let parts) in items where parts.count >= 3 {
-            guard case .text(let namespace) = parts[0], case .text(let label) = parts[1],
-                let name = try? WorkloadName(namespace: namespace, name: label), all[name] != nil,
-                let message = try? LeaseMessage(parts[2])
+    mutating func hear(_ fields: CBORFields) {
+        guard fields[0] == Leases.tag else { return }
+        for item in fields[1]?.asArray ?? [] {
+            guard let row = try? CBORFields(array: item), let name = try? row.workload(0), all[name] != nil,
+                let message = try? LeaseMessage(row.item(2))
             else { continue }
             inbox.append((name, message))
         }

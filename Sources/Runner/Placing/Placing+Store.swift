@@ -119,17 +119,15 @@ extension Placing {
     }
 
     private func hear(beat value: [UInt8], at now: MonotonicTime) {
-        guard case .array(let parts)? = try? CBOR(canonical: value), parts.count >= 2 else { return }
-        if case .text(let key) = parts[0], case .bytes(let record) = parts[1], reports.take(key, record) {
-            return
+        guard let fields = try? CBORFields(array: CBOR(canonical: value)) else { return }
+        if let key = fields[0]?.asText, let record = fields[1]?.asBytes, reports.take(key, record) { return }
+        guard let host = fields[0]?.asText, let beat = fields[1]?.asUnsigned else {
+            return leases.hear(fields)
         }
-        guard case .text(let host) = parts[0], case .unsigned(let beat) = parts[1] else {
-            return leases.hear(parts)
-        }
-        if placer.hear(host, beat: beat, Placing.usages(parts.dropFirst(2).first), at: now) {
+        if placer.hear(host, beat: beat, Placing.usages(fields[2]), at: now) {
             (isOutdated, seals.looksAt) = (true, now)
         }
-        reports.hear(parts.dropFirst(3).first, of: host)
+        reports.hear(fields[3], of: host)
         store?.hasHeardBeat = true
     }
 

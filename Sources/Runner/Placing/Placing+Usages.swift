@@ -14,11 +14,11 @@ extension Placing {
 
     /// Without what can't be read.
     static func usages(_ item: CBOR?) -> [Slot: InstanceScaler.Usage] {
-        guard case .array(let items)? = item else { return [:] }
+        guard let items = item?.asArray else { return [:] }
         var usages: [Slot: InstanceScaler.Usage] = [:]
         for item in items.prefix(Int(Limits.instancesMaximum)) {
-            guard case .array(let parts) = item, parts.count >= 3, let slot = try? Slot(parts[0]),
-                case .unsigned(let processors) = parts[1], case .unsigned(let memory) = parts[2],
+            guard let row = try? CBORFields(array: item), let slot = try? Slot(row.item(0)),
+                let processors = row[1]?.asUnsigned, let memory = row[2]?.asUnsigned,
                 max(processors, memory) <= 1 << 50
             else { continue }
             usages[slot] = InstanceScaler.Usage(processors: processors, memory: memory)

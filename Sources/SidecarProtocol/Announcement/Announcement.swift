@@ -147,7 +147,7 @@ extension Announcement {
         written.known[Key.incarnation] = .unsigned(incarnation)
         written.known[Key.sequence] = .unsigned(sequence)
         written.known[Key.timeToLive] = .unsigned(timeToLive.milliseconds)
-        written.known[Key.endpoints] = .array(endpoints.map { .bytes($0.packed) })
+        written.known[Key.endpoints] = .byteStrings(endpoints.map(\.packed))
         written.known[Key.staticKey] = .bytes(staticKey.bytes)
         written.known[Key.versions] = .array([
             .unsigned(UInt64(versions.lowerBound)), .unsigned(UInt64(versions.upperBound)),
@@ -155,7 +155,7 @@ extension Announcement {
         written.known[Key.capabilities] = capabilities == 0 ? nil : .unsigned(capabilities)
         written.known[Key.load] = load == 0 ? nil : .unsigned(UInt64(load))
         written.known[Key.extensions] =
-            extensions.isEmpty ? nil : .map(extensions.map { CBOR.Pair(.text($0.key), .bytes($0.value)) })
+            extensions.isEmpty ? nil : .members(extensions, as: CBOR.bytes)
         written.known[Key.certificateHash] = .bytes(certificateHash)
         return written.encoded()
     }
@@ -179,75 +179,37 @@ extension Announcement {
     }
 
     private init(fields: CBORFields) throws(CBORError) {
-        guard let topic = TopicID(try fields.bytes(Key.topic, "topic")) else {
-            throw .unexpected(field: "topic")
-        }
-        guard let identity = try? SPIFFEIdentity(parsing: try fields.text(Key.identity, "identity")) else {
-            throw .unexpected(field: "identity")
-        }
-        guard let instance = InstanceID(try fields.bytes(Key.instance, "instance")) else {
-            throw .unexpected(field: "instance")
-        }
-        guard let staticKey = X25519PublicKey(try fields.bytes(Key.staticKey, "static key")) else {
-            throw .unexpected(field: "static key")
-        }
-        self.topic = topic
-        self.identity = identity
-        self.instance = instance
-        self.staticKey = staticKey
+        topic = try fields.bytes(Key.topic, "topic", as: TopicID.init)
+        identity = try fields.text(Key.identity, "identity", as: SPIFFEIdentity.init(parsing:))
+        instance = try fields.bytes(Key.instance, "instance", as: InstanceID.init)
+        staticKey = try fields.bytes(Key.staticKey, "static key", as: X25519PublicKey.init)
         certificateHash = try fields.bytes(Key.certificateHash, "certificate hash", count: 32)
         incarnation = try fields.unsigned(Key.incarnation, "incarnation")
         sequence = try fields.unsigned(Key.sequence, "sequence")
-        timeToLive = try Announcement.timeToLive(fields)
-        endpoints = try Announcement.endpoints(fields)
-        versions = try Announcement.versions(fields)
-        if fields[Key.capabilities] != nil {
+        timeToLive = try fields.duration(
+            Key.timeToLive, "time to live", maximum: Limits.announcementLifeMaximum)
+        try fields.require(timeToLive.milliseconds > 0, "time to live")
+        endpoints = try fields.endpoints(Key.endpoints)
+        try fields.require(!endpoints.isEmpty, "endpoints")
+        let range = try CBORFields(array: fields[Key.versions], of: "versions", count: 2)
+        try range.require(range.unsigned(0) <= range.unsigned(1))
+        versions = try range.integer(0)...range.integer(1)
+        if fields.has(Key.capabilities) {
             capabilities = try fields.unsigned(Key.capabilities, "capabilities")
         }
-        if fields[Key.load] != nil { load = try fields.integer(Key.load, "load") }
-        if let item = fields[Key.extensions] { extensions = try Announcement.extensions(item) }
+        if fields.has(Key.load) { load = try fields.integer(Key.load, "load") }
+        if fields.has(Key.extensions) {
+            extensions = try fields.members(
+                Key.extensions, "extensions", atMost: Limits.announcementExtensionsMaximum, as: \.asBytes)
+        }
     }
+}
 
-    private static func timeToLive(_ fields: CBORFields) throws(CBORError) -> MonotonicTime.Span {
-        let milliseconds = try fields.unsigned(Key.timeToLive, "time to live")
-        guard (1...Limits.announcementLifeMaximum.milliseconds).contains(milliseconds) else {
-            throw .unexpected(field: "time to live")
-        }
-        return .milliseconds(milliseconds)
-    }
-
-    private static func endpoints(_ fields: CBORFields) throws(CBORError) -> [Endpoint] {
-        var endpoints: [Endpoint] = []
-        for bytes in try fields.byteStrings(Key.endpoints, "endpoints") {
-            guard let endpoint = Endpoint(packed: bytes) else { throw .unexpected(field: "endpoints") }
-            endpoints.append(endpoint)
-        }
-        guard (1...Limits.announcementEndpointsMaximum).contains(endpoints.count) else {
-            throw .unexpected(field: "endpoints")
-        }
-        return endpoints
-    }
-
-    private static func versions(_ fields: CBORFields) throws(CBORError) -> ClosedRange<UInt8> {
-        let items = try fields.array(Key.versions, "versions")
-        guard items.count == 2, case .unsigned(let first) = items[0], case .unsigned(let last) = items[1],
-            let lowest = UInt8(exactly: first), let highest = UInt8(exactly: last), lowest <= highest
-        else { throw .unexpected(field: "versions") }
-        return lowest...highest
-    }
-
-    private static func extensions(_ item: CBOR) throws(CBORError) -> [String: [UInt8]] {
-        guard case .map(let pairs) = item, pairs.count <= Limits.announcementExtensionsMaximum else {
-            throw .unexpected(field: "extensions")
-        }
-        var extensions: [String: [UInt8]] = [:]
-        for pair in pairs {
-            guard case .text(let name) = pair.key, case .bytes(let value) = pair.value else {
-                throw .unexpected(field: "extensions")
-            }
-            extensions[name] = value
-        }
-        return extensions
+extension CBORFields {
+    func endpoints(_ key: UInt64, atMost maximum: Int = Limits.announcementEndpointsMaximum) throws(CBORError)
+        -> [Endpoint]
+    {
+        try list(key, "endpoints", atMost: maximum) { $0.asBytes.flatMap(Endpoint.init(packed:)) }
     }
 }
 

@@ -80,9 +80,9 @@ package struct CallRequest: Hashable, Sendable {
                 pattern: .N, initiator: false, prologue: prologue, s: key, e: nil, rs: nil)
             return try? state.readMessage(sealed)
         }.first
-        guard let payload, case .array(let parts)? = try? CBOR(canonical: payload), parts.count >= 3,
-            case .bytes(let bytes) = parts[0], case .bytes(let leaf) = parts[1],
-            case .bytes(let issuer) = parts[2], let signed = try? SignedBytes(canonical: bytes),
+        guard let payload, let fields = try? CBORFields(array: CBOR(canonical: payload)),
+            let signed = try? SignedBytes(canonical: fields.bytes(0)),
+            let leaf = fields[1]?.asBytes, let issuer = fields[2]?.asBytes,
             let request = try? CallRequest(body: signed.body)
         else { throw .unreadable }
         let verified: VerifiedIdentity
@@ -110,23 +110,19 @@ package struct CallRequest: Hashable, Sendable {
         var written = VersionedFields()
         written.known[Key.number] = .bytes(number.bytes)
         written.known[Key.callee] = .bytes(callee.bytes)
-        written.known[Key.endpoints] = .array(endpoints.map { .bytes($0.packed) })
-        written.known[Key.time] = .unsigned(UInt64(clamping: time.milliseconds))
+        written.known[Key.endpoints] = .byteStrings(endpoints.map(\.packed))
+        written.known[Key.time] = time.item
         return written.encoded()
     }
 
     init(body: [UInt8]) throws {
         let fields = try VersionedFields(canonical: body, of: "call request", keys: Key.number...Key.time)
             .known
-        guard let number = CallNumber(try fields.bytes(Key.number, "number")),
-            let callee = InstanceID(try fields.bytes(Key.callee, "callee"))
-        else { throw CBORError.unexpected(field: "number or callee") }
-        let time = try fields.unsigned(Key.time, "time")
-        let endpoints = try Endpoint.list(.array(try fields.array(Key.endpoints, "endpoints")))
-        guard time <= Limits.wallTimeMaximum, (1...Limits.callEndpointsMaximum).contains(endpoints.count)
-        else { throw CBORError.unexpected(field: "time or endpoints") }
-        self.init(
-            number: number, callee: callee, endpoints: endpoints, time: WallTime(milliseconds: Int64(time)))
+        number = try fields.bytes(Key.number, "number", as: CallNumber.init)
+        callee = try fields.bytes(Key.callee, "callee", as: InstanceID.init)
+        time = try fields.wallTime(Key.time, "time")
+        endpoints = try fields.endpoints(Key.endpoints)
+        try fields.require((1...Limits.callEndpointsMaximum).contains(endpoints.count), "endpoints")
     }
 }
 

@@ -70,7 +70,7 @@ extension Tombstone {
         written.known[Key.incarnation] = .unsigned(incarnation)
         written.known[Key.sequence] = .unsigned(sequence)
         written.known[Key.certificateHash] = .bytes(certificateHash)
-        written.known[Key.notAfter] = .unsigned(UInt64(clamping: notAfter.milliseconds))
+        written.known[Key.notAfter] = notAfter.item
         return written.encoded()
     }
 
@@ -87,16 +87,11 @@ extension Tombstone {
             ).known
         } catch { throw AnnouncementError(error) }
         do throws(CBORError) {
-            guard let instance = InstanceID(try fields.bytes(Key.instance, "instance")) else {
-                throw .unexpected(field: "instance")
-            }
-            self.instance = instance
+            instance = try fields.bytes(Key.instance, "instance", as: InstanceID.init)
             incarnation = try fields.unsigned(Key.incarnation, "incarnation")
             sequence = try fields.unsigned(Key.sequence, "sequence")
             certificateHash = try fields.bytes(Key.certificateHash, "certificate hash", count: 32)
-            let end = try fields.unsigned(Key.notAfter, "not-after")
-            guard end <= Limits.wallTimeMaximum else { throw .unexpected(field: "not-after") }
-            notAfter = WallTime(milliseconds: Int64(end))
+            notAfter = try fields.wallTime(Key.notAfter, "not-after")
         } catch { throw AnnouncementError(error) }
         self.signed = signed
     }

@@ -17,10 +17,10 @@ package struct InstanceLoad: Hashable, Sendable {
 
     /// Nil where a newer version says it in another way.
     init?(_ item: CBOR) {
-        guard case .array(let items) = item, items.count >= 2, case .unsigned(let flows) = items[0],
-            case .unsigned(let caller) = items[1]
-        else { return nil }
-        self.init(flows: UInt32(clamping: flows), caller: UInt32(truncatingIfNeeded: caller))
+        guard let fields = try? CBORFields(array: item) else { return nil }
+        try? self.init(
+            flows: UInt32(clamping: fields.unsigned(0)),
+            caller: UInt32(truncatingIfNeeded: fields.unsigned(1)))
     }
 
     /// Whether a caller that was told `other` should hear of it: a quarter more or less, and not for a few flows.

@@ -25,22 +25,23 @@ package struct BackupLabel: Hashable, Sendable {
 
     package func encoded() -> [UInt8] {
         CBOR.array([
-            .unsigned(1), .unsigned(UInt64(clamping: made.milliseconds)), .bytes(identity.encoded()),
-            .array(endpoints.map { .bytes($0.packed) }), .bytes(nodeFile), .bool(isShared),
+            .unsigned(1), made.item, .bytes(identity.encoded()),
+            .byteStrings(endpoints.map(\.packed)), .bytes(nodeFile), .bool(isShared),
         ]).encoded()
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try MessageFields.read(bytes, of: "label of a backup")
+        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "label of a backup")
         let time = try fields.unsigned(0, "time")
         let grant = try fields.bytes(1, "identity", maximum: Limits.trustGrantBytesMaximum)
-        guard kind == 1, time <= Limits.wallTimeMaximum, let identity = try? TrustGrant(canonical: grant)
+        guard kind == 1, time <= WallTime.millisecondsMaximum,
+            let identity = try? TrustGrant(canonical: grant)
         else {
             throw .unexpected(field: "label of a backup")
         }
         self.init(
             made: WallTime(milliseconds: Int64(time)), identity: identity,
-            endpoints: try Endpoint.list(try fields.item(2, "endpoints")),
+            endpoints: try fields.endpoints(2),
             nodeFile: try fields.bytes(3, "node.yaml", maximum: Limits.configurationBytesMaximum),
             isShared: try fields.item(4, "kind of node") == .bool(true))
     }

@@ -49,7 +49,7 @@ package enum HostOrder: Hashable, Sendable {
             switch self {
             case .invite(let proof, let names, let span, let hosts, let manages):
                 [
-                    .unsigned(Kind.invite), .bytes(proof), .array(names.map { .text($0.description) }),
+                    .unsigned(Kind.invite), .bytes(proof), .texts(names.map(\.description)),
                     .unsigned(span.milliseconds),
                 ] + HostOrder.guests(hosts, manages)
             case .admit(let proof, let request):
@@ -64,16 +64,14 @@ package enum HostOrder: Hashable, Sendable {
             case .promote(let host): [.unsigned(Kind.promote), .text(host)]
             case .offer: [.unsigned(Kind.offer)]
             case .learn(let statements, let takeovers):
-                [.unsigned(Kind.learn), HostOrder.list(statements), HostOrder.list(takeovers)]
+                [.unsigned(Kind.learn), .byteStrings(statements), .byteStrings(takeovers)]
             case .end(let roots, let host, let keys):
-                [.unsigned(Kind.end), HostOrder.list(roots), .text(host), HostOrder.list(keys)]
+                [.unsigned(Kind.end), .byteStrings(roots), .text(host), .byteStrings(keys)]
             case .takeOver: [.unsigned(Kind.takeOver)]
             case .confirm(let code): [.unsigned(Kind.confirm), .text(code)]
             }
         return CBOR.array(items).encoded()
     }
-
-    private static func list(_ items: [[UInt8]]) -> CBOR { .array(items.map { .bytes($0) }) }
 
     private static func guests(_ hosts: Int, _ manages: Bool) -> [CBOR] {
         if manages { return [.unsigned(UInt64(hosts)), .bool(true)] }
@@ -104,21 +102,15 @@ package enum HostOrder: Hashable, Sendable {
     }
 
     private init(reading bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try MessageFields.read(bytes, of: "order")
+        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "order")
         switch kind {
         case Kind.invite:
-            guard case .array(let names) = try fields.item(1, "names") else {
-                throw .unexpected(field: "names")
-            }
             let life = min(try fields.unsigned(2, "life"), Limits.invitationLife.milliseconds)
             let hosts = fields.count > 3 ? try fields.unsigned(3, "hosts") : 1
-            guard (1...UInt64(Limits.invitationHostsMaximum)).contains(hosts) else {
-                throw .unexpected(field: "hosts")
-            }
+            try fields.require((1...UInt64(Limits.invitationHostsMaximum)).contains(hosts), "hosts")
             self = .invite(
-                proof: try fields.bytes(0, "proof", count: 32), names: try IdentityPattern.list(names),
-                for: .milliseconds(life), hosts: Int(hosts),
-                manages: fields.count > 4 && fields.items[4] == .bool(true))
+                proof: try fields.bytes(0, "proof", count: 32), names: try fields.patterns(1),
+                for: .milliseconds(life), hosts: Int(hosts), manages: fields.isTrue(4))
         case Kind.admit:
             self = .admit(
                 proof: try fields.bytes(0, "proof", count: 32),
@@ -142,8 +134,7 @@ package enum HostOrder: Hashable, Sendable {
         }
     }
 
-    private static func aboutManagers(_ kind: UInt64, _ fields: MessageFields) throws(CBORError) -> HostOrder
-    {
+    private static func aboutManagers(_ kind: UInt64, _ fields: CBORFields) throws(CBORError) -> HostOrder {
         let count = Limits.managerStatementsMaximum
         switch kind {
         case Kind.offer: return .offer
@@ -188,14 +179,14 @@ package enum HostReply: Hashable, Sendable {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try MessageFields.read(bytes, of: "reply")
+        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "reply")
         switch kind {
         case 32: self = .done
         case 33:
             self = .admitted(
                 try JoinAnswer(
                     canonical: try fields.bytes(0, "answer", maximum: Limits.joinMessageBytesMaximum)),
-                isLast: fields.count > 1 && fields.items[1] == .bool(true))
+                isLast: fields.isTrue(1))
         case 34: self = .refused(try fields.text(0, "reason", maximum: Limits.logLineBytesMaximum))
         case 35:
             self = .request(try fields.bytes(0, "request", maximum: Limits.certificateBytesMaximum))

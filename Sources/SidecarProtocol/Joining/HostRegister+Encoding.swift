@@ -14,21 +14,17 @@ extension HostRegister {
                     .array(
                         [
                             .text(host.name), .bytes(host.key.bytes),
-                            .array(host.names.map { .text($0.description) }),
-                            .unsigned(UInt64(clamping: host.joined.milliseconds)),
+                            .texts(host.names.map(\.description)),
+                            host.joined.item,
                         ] + host.rights)
                 }),
         ]).encoded()
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), parts.count >= 2,
-            parts[0] == .unsigned(1), case .array(let items) = parts[1],
-            items.count <= Limits.registeredHostsMaximum
-        else { throw .unexpected(field: "register of hosts") }
-        var hosts: [Host] = []
-        for item in items { hosts.append(try Host(item)) }
-        self.init(hosts: hosts)
+        let (schema, fields) = try CBORFields.message(bytes, of: "register of hosts")
+        try fields.require(schema == 1)
+        self.init(hosts: try fields.array(0, atMost: Limits.registeredHostsMaximum).map(Host.init))
     }
 
     // MARK: Invitations
@@ -40,7 +36,7 @@ extension HostRegister {
         guard !invitations.isEmpty else { return nil }
         let items = invitations.sorted { $0.key.lexicographicallyPrecedes($1.key) }.map { proof, invitation in
             CBOR.array([
-                .bytes(proof), .array(invitation.names.map { .text($0.description) }),
+                .bytes(proof), .texts(invitation.names.map(\.description)),
                 InvitationEnd(invitation.until, in: boot, at: now).item,
                 .unsigned(UInt64(invitation.places)),
                 .array(
@@ -48,7 +44,7 @@ extension HostRegister {
                         .array(
                             [
                                 .text(guest.name), .bytes(guest.key.bytes),
-                                .unsigned(UInt64(clamping: guest.joined.milliseconds)),
+                                guest.joined.item,
                             ] + guest.rights)
                     }),
                 .bool(invitation.manages), .bytes(invitation.bundle),
@@ -61,31 +57,25 @@ extension HostRegister {
     package mutating func take(
         invitations bytes: [UInt8], in boot: String, at now: Now
     ) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), parts.count >= 2,
-            parts[0] == .unsigned(1), case .array(let items) = parts[1],
-            items.count <= Limits.invitationsMaximum
-        else { throw .unexpected(field: "invitations") }
+        let (schema, file) = try CBORFields.message(bytes, of: "invitations")
+        try file.require(schema == 1)
         var found: [[UInt8]: Invitation] = [:]
-        for item in items {
-            guard case .array(let fields) = item, fields.count >= 5, case .bytes(let proof) = fields[0],
-                proof.count == 32, case .array(let patterns) = fields[1],
-                case .unsigned(let places) = fields[3], case .array(let guests) = fields[4],
-                (1...UInt64(Limits.invitationHostsMaximum)).contains(places), guests.count <= places
-            else { throw .unexpected(field: "invitation") }
-            var invitation = Invitation(
-                names: try IdentityPattern.list(patterns),
-                until: try InvitationEnd(fields[2]).time(in: boot, at: now), places: Int(places))
-            if fields.count > 6, case .bytes(let bundle) = fields[6] {
-                (invitation.manages, invitation.bundle) = (fields[5] == .bool(true), bundle)
+        for item in try file.array(0, atMost: Limits.invitationsMaximum) {
+            let fields = try CBORFields(array: item, of: "invitation", atLeast: 5)
+            var invitation = try Invitation(
+                names: fields.patterns(1), until: InvitationEnd(fields.item(2)).time(in: boot, at: now),
+                places: Int(fields.unsigned(3, in: 1...UInt64(Limits.invitationHostsMaximum))))
+            if let bundle = fields[6]?.asBytes {
+                invitation.manages = fields.isTrue(5)
+                invitation.bundle = bundle
             }
-            for guest in guests {
-                guard case .array(let parts) = guest, parts.count >= 3 else {
-                    throw .unexpected(field: "guest")
-                }
-                let item = CBOR.array([parts[0], parts[1], fields[1], parts[2]] + parts.dropFirst(3))
-                invitation.guests.append(try Host(item))
+            for guest in try fields.array(4, atMost: invitation.places) {
+                // A guest is stored as a host without its names, which are the invitation's.
+                var parts = try CBORFields(array: guest, of: "guest", atLeast: 3).elements
+                parts.insert(try fields.item(1), at: 2)
+                invitation.guests.append(try Host(.array(parts)))
             }
-            found[proof] = invitation
+            found[try fields.bytes(0, count: 32)] = invitation
         }
         invitations = found
     }
@@ -97,30 +87,22 @@ extension HostRegister.Host {
     }
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 4, case .text(let name) = parts[0],
-            WorkloadName.isLabel(name), case .bytes(let bytes) = parts[1],
-            let key = SigningPublicKey(bytes), case .array(let patterns) = parts[2],
-            case .unsigned(let joined) = parts[3], joined <= Limits.wallTimeMaximum
-        else { throw .unexpected(field: "host") }
-        self.init(
-            name: name, key: key, names: try IdentityPattern.list(patterns),
-            joined: WallTime(milliseconds: Int64(joined)))
-        mayOperate = parts.count > 4 && parts[4] == .bool(true)
-        mayManage = parts.count > 5 && parts[5] == .bool(true)
+        let fields = try CBORFields(array: item, of: "host", atLeast: 4)
+        try self.init(
+            name: fields.text(0), key: fields.bytes(1, as: SigningPublicKey.init), names: fields.patterns(2),
+            joined: fields.wallTime(3))
+        try fields.require(WorkloadName.isLabel(name))
+        mayOperate = fields.isTrue(4)
+        mayManage = fields.isTrue(5)
     }
 }
 
-extension IdentityPattern {
-    /// As issuers' certificates have them.
-    static func list(_ items: [CBOR]) throws(CBORError) -> [IdentityPattern] {
-        guard items.count <= Limits.certificateListMaximum else { throw .unexpected(field: "names") }
-        var patterns: [IdentityPattern] = []
-        for item in items {
-            guard case .text(let text) = item,
-                let pattern = try? IdentityPattern(parsing: text, namespace: "default", trustDomain: nil)
-            else { throw .unexpected(field: "names") }
-            patterns.append(pattern)
+extension CBORFields {
+    /// The names that a host may issue: no more than a certificate holds.
+    func patterns(_ key: UInt64) throws(CBORError) -> [IdentityPattern] {
+        try require(array(key).count <= Limits.certificateListMaximum, "names")
+        return try texts(key, "names") {
+            try IdentityPattern(parsing: $0, namespace: "default", trustDomain: nil)
         }
-        return patterns
     }
 }

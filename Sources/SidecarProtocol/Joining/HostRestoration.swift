@@ -11,7 +11,7 @@ package struct HostRestoration: Hashable, Sendable {
 
     package init(at time: WallTime, signedBy issuer: SigningKeyPair) {
         self.time = time
-        let body = CBOR.array([.unsigned(UInt64(clamping: time.milliseconds))]).encoded()
+        let body = CBOR.array([time.item]).encoded()
         encoded = SignedBytes(body: body, context: .hostRestoration, signedBy: issuer).encoded()
     }
 
@@ -19,10 +19,10 @@ package struct HostRestoration: Hashable, Sendable {
     package init?(canonical bytes: [UInt8], of issuer: SigningPublicKey) {
         guard bytes.count <= HostRestoration.bytesMaximum, let signed = try? SignedBytes(canonical: bytes),
             signed.isValid(context: .hostRestoration, signedBy: issuer),
-            case .array(let parts)? = try? CBOR(canonical: signed.body),
-            case .unsigned(let milliseconds)? = parts.first, milliseconds <= Limits.wallTimeMaximum
+            let time = try? CBORFields(array: CBOR(canonical: signed.body)).wallTime(0)
         else { return nil }
-        (time, encoded) = (WallTime(milliseconds: Int64(milliseconds)), bytes)
+        self.time = time
+        encoded = bytes
     }
 
     package static let bytesMaximum = 256

@@ -15,17 +15,15 @@ package struct JoinRequest: Hashable, Sendable {
 
     package func encoded() -> [UInt8] {
         CBOR.array([
-            .unsigned(1), .bytes(request), .unsigned(UInt64(clamping: time.milliseconds)),
+            .unsigned(1), .bytes(request), time.item,
         ]).encoded()
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try MessageFields.read(bytes, of: "join request")
+        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "join request")
         guard kind == 1 else { throw .unexpected(field: "join request") }
         request = try fields.bytes(0, "trust request", maximum: Limits.certificateBytesMaximum)
-        let time = try fields.unsigned(1, "time")
-        guard time <= Limits.wallTimeMaximum else { throw .unexpected(field: "time") }
-        self.time = WallTime(milliseconds: Int64(time))
+        time = try fields.wallTime(1, "time")
     }
 }
 
@@ -46,7 +44,7 @@ package enum JoinAnswer: Hashable, Sendable {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try MessageFields.read(bytes, of: "answer to a join request")
+        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "answer to a join request")
         switch kind {
         case 1:
             let bytes = try fields.bytes(0, "grant", maximum: Limits.trustGrantBytesMaximum)
@@ -54,7 +52,7 @@ package enum JoinAnswer: Hashable, Sendable {
             guard let grant = try? TrustGrant(canonical: bytes), WorkloadName.isLabel(host) else {
                 throw .unexpected(field: "grant or host")
             }
-            self = .admitted(grant, by: host, manages: fields.count > 2 && fields.items[2] == .bool(true))
+            self = .admitted(grant, by: host, manages: fields.isTrue(2))
         case 2: self = .refused(try fields.text(0, "reason", maximum: Limits.logLineBytesMaximum))
         default: throw .unexpected(field: "answer to a join request")
         }

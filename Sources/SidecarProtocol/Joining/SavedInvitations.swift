@@ -27,18 +27,15 @@ package struct InvitationEnd: Hashable, Sendable {
 
     var item: CBOR {
         .array([
-            .text(boot), .unsigned(monotonic.nanoseconds), .unsigned(UInt64(clamping: wall.milliseconds)),
+            .text(boot), .unsigned(monotonic.nanoseconds), wall.item,
         ])
     }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 3, case .text(let boot) = parts[0],
-            case .unsigned(let nanoseconds) = parts[1], case .unsigned(let wall) = parts[2],
-            wall <= Limits.wallTimeMaximum
-        else { throw .unexpected(field: "end of an invitation") }
-        self.boot = boot
-        monotonic = MonotonicTime(nanoseconds: nanoseconds)
-        self.wall = WallTime(milliseconds: Int64(wall))
+        let fields = try CBORFields(array: item, of: "end of an invitation")
+        boot = try fields.text(0)
+        monotonic = MonotonicTime(nanoseconds: try fields.unsigned(1))
+        wall = try fields.wallTime(2)
     }
 }
 
@@ -57,17 +54,12 @@ package struct SavedInvitation: Hashable, Sendable {
     }
 
     package static func list(_ bytes: [UInt8]) throws(CBORError) -> [SavedInvitation] {
-        guard case .array(let parts) = try CBOR(canonical: bytes), parts.count >= 2,
-            parts[0] == .unsigned(1), case .array(let items) = parts[1],
-            items.count <= Limits.invitationsMaximum
-        else { throw .unexpected(field: "invitations") }
-        var all: [SavedInvitation] = []
-        for item in items {
-            guard case .array(let fields) = item, fields.count >= 2, case .bytes(let bytes) = fields[0],
-                let secret = InvitationSecret(bytes)
-            else { throw .unexpected(field: "invitation") }
-            all.append(SavedInvitation(secret, until: try InvitationEnd(fields[1])))
+        let (schema, file) = try CBORFields.message(bytes, of: "invitations")
+        try file.require(schema == 1)
+        return try file.array(0, atMost: Limits.invitationsMaximum).map { (item) throws(CBORError) in
+            let fields = try CBORFields(array: item, of: "invitation")
+            return try SavedInvitation(
+                fields.bytes(0, as: InvitationSecret.init), until: InvitationEnd(fields.item(1)))
         }
-        return all
     }
 }

@@ -31,12 +31,12 @@ package struct InternetSearchStatus: Hashable, Sendable {
 
     /// Nil for what only later versions write.
     init?(_ item: CBOR) {
-        guard case .array(let items) = item, items.count > InternetSearchStatus.numbers.count,
-            case .text(let problem) = items[0]
+        guard let items = item.asArray, items.count > InternetSearchStatus.numbers.count,
+            let problem = items[0].asText
         else { return nil }
         self.problem = problem
         for (place, item) in zip(InternetSearchStatus.numbers, items.dropFirst()) {
-            guard case .unsigned(let number) = item else { return nil }
+            guard let number = item.asUnsigned else { return nil }
             self[keyPath: place] = number
         }
     }

@@ -99,12 +99,10 @@ extension KnownHosts {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), parts.count >= 3, parts[0] == .unsigned(1),
-            case .bytes(let id) = parts[1], let domain = TrustDomainID(id), case .array(let items) = parts[2],
-            items.count <= Limits.registeredHostsMaximum
-        else { throw .unexpected(field: "known hosts") }
-        self.domain = domain
-        for item in items {
+        let (schema, fields) = try CBORFields.message(bytes, of: "known hosts")
+        try fields.require(schema == 1)
+        domain = try fields.bytes(0, as: TrustDomainID.init)
+        for item in try fields.array(1, atMost: Limits.registeredHostsMaximum) {
             var host = try KnownHost(item)
             host.clockAhead = 0
             hosts[host.name] = host
@@ -116,43 +114,35 @@ extension KnownHost {
     var item: CBOR {
         .array(
             [
-                .text(name), .bytes(issuerKeyID), .array(endpoints.map { .bytes($0.packed) }), .text(version),
-                .unsigned(UInt64(clamping: firstSeen.milliseconds)),
-                .unsigned(UInt64(clamping: lastSeen.milliseconds)), .bool(isHere), .bool(isOwn),
+                .text(name), .bytes(issuerKeyID), .byteStrings(endpoints.map(\.packed)), .text(version),
+                firstSeen.item,
+                lastSeen.item, .bool(isHere), .bool(isOwn),
                 .bytes(keyIDs.flatMap { $0 }),
             ] + (clockAhead == 0 ? [] : [.unsigned(clockAhead.magnitude), .bool(clockAhead > 0)]))
     }
 
     fileprivate var savedItem: CBOR {
-        guard !names.isEmpty, case .array(let parts) = item else { return item }
-        let rights: [CBOR] = [.bool(readsSealedOrders), .array(names.map { .text($0.description) })]
+        guard !names.isEmpty, let parts = item.asArray else { return item }
+        let rights: [CBOR] = [.bool(readsSealedOrders), .texts(names.map(\.description))]
         return .array(Array(parts.prefix(9)) + [.unsigned(0), .bool(false)] + rights)
     }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 8, case .text(let name) = parts[0],
-            WorkloadName.isLabel(name), case .bytes(let keyID) = parts[1], keyID.count == 16,
-            case .text(let version) = parts[3], version.utf8.count <= Limits.versionBytesMaximum,
-            case .unsigned(let first) = parts[4], case .unsigned(let last) = parts[5],
-            max(first, last) <= Limits.wallTimeMaximum, case .bool(let isHere) = parts[6],
-            case .bool(let isOwn) = parts[7]
-        else { throw .unexpected(field: "known host") }
-        self.init(
-            name: name, issuerKeyID: keyID, endpoints: try Endpoint.list(parts[2]), version: version,
-            at: WallTime(milliseconds: Int64(first)))
-        lastSeen = WallTime(milliseconds: Int64(last))
-        (self.isHere, self.isOwn) = (isHere, isOwn)
-        if parts.count > 8, case .bytes(let bytes) = parts[8] { keyIDs = KnownHost.keyIDs(bytes) }
-        if parts.count > 10, case .unsigned(let seconds) = parts[9] {
-            clockAhead = Int64(clamping: seconds) * (parts[10] == .bool(true) ? 1 : -1)
+        let fields = try CBORFields(array: item, of: "known host", atLeast: 8)
+        try self.init(
+            name: fields.text(0), issuerKeyID: fields.bytes(1, count: 16), endpoints: fields.endpoints(2),
+            version: fields.text(3, maximum: Limits.versionBytesMaximum), at: fields.wallTime(4))
+        try fields.require(WorkloadName.isLabel(name))
+        lastSeen = try fields.wallTime(5)
+        isHere = try fields.bool(6)
+        isOwn = try fields.bool(7)
+        if let bytes = fields[8]?.asBytes { keyIDs = KnownHost.keyIDs(bytes) }
+        if fields.has(10), let seconds = fields[9]?.asUnsigned {
+            clockAhead = Int64(clamping: seconds) * (fields.isTrue(10) ? 1 : -1)
         }
-        guard parts.count > 12, case .array(let patterns) = parts[12] else { return }
-        readsSealedOrders = parts[11] == .bool(true)
-        for case .text(let text) in patterns {
-            if let pattern = try? IdentityPattern(parsing: text, namespace: "", trustDomain: nil) {
-                names.append(pattern)
-            }
-        }
+        guard let patterns = fields[12]?.asArray?.compactMap(\.asText) else { return }
+        readsSealedOrders = fields.isTrue(11)
+        names = patterns.compactMap { try? IdentityPattern(parsing: $0, namespace: "", trustDomain: nil) }
     }
 
     /// As the announcement's extension has them.
@@ -165,23 +155,4 @@ extension KnownHost {
 extension Limits {
     /// Of the register of hosts, and of the known ones.
     package static let hostsFileBytesMaximum = 1 << 20
-}
-
-extension Endpoint {
-    /// As announcements have them, and as many at most.
-    static func list(
-        _ item: CBOR, atMost maximum: Int = Limits.announcementEndpointsMaximum
-    ) throws(CBORError) -> [Endpoint] {
-        guard case .array(let items) = item, items.count <= maximum else {
-            throw .unexpected(field: "endpoints")
-        }
-        var endpoints: [Endpoint] = []
-        for item in items {
-            guard case .bytes(let bytes) = item, let endpoint = Endpoint(packed: bytes) else {
-                throw .unexpected(field: "endpoints")
-            }
-            endpoints.append(endpoint)
-        }
-        return endpoints
-    }
 }

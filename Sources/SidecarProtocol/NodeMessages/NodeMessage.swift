@@ -148,9 +148,9 @@ extension NodeStatus {
             isReachable != nil || !relays.isEmpty || relayed > 0 || seenAt != nil || internet != nil
                 || !unlinked.isEmpty
         else { return [] }
-        let rest: [CBOR] = unlinked.isEmpty ? [] : [.array(unlinked.map { .text($0) })]
+        let rest: [CBOR] = unlinked.isEmpty ? [] : [.texts(unlinked)]
         return [
-            isReachable.map { .bool($0) } ?? .null, .array(relays.map { .bytes($0.packed) }),
+            isReachable.map { .bool($0) } ?? .null, .byteStrings(relays.map(\.packed)),
             .unsigned(relayed), .array(seenAt.map { [.bytes($0.packed)] } ?? []),
         ] + (internet.map { [$0.item] } ?? (rest.isEmpty ? [] : [.null])) + rest
     }
@@ -183,12 +183,12 @@ extension ClientMessage {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try MessageFields.read(bytes, of: "client's message")
+        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "client's message")
         switch kind {
         case 1: self = .register(try NodeRegistration(fields))
         case 2: self = .renew(try NodeRegistration(fields))
-        case 3: self = .subscribe(try fields.topic(0))
-        case 4: self = .unsubscribe(try fields.topic(0))
+        case 3: self = .subscribe(try fields.bytes(0, "topic", as: TopicID.init))
+        case 4: self = .unsubscribe(try fields.bytes(0, "topic", as: TopicID.init))
         case 5: self = .certificateRequest(hash: try fields.bytes(0, "certificate hash", count: 32))
         case 6:
             self = .withdraw(
@@ -198,8 +198,7 @@ extension ClientMessage {
         case 9: self = .reload
         case 10: self = .policy(try PolicyMessage(try fields.item(0, "policy message")))
         case 32:
-            let secret = try fields.bytes(0, "secret", maximum: InvitationSecret.byteCount)
-            guard let secret = InvitationSecret(secret) else { throw .unexpected(field: "secret") }
+            let secret = try fields.bytes(0, "secret", as: InvitationSecret.init)
             let life = min(try fields.unsigned(1, "life"), Limits.invitationLife.milliseconds)
             self = .invite(secret, for: .milliseconds(life))
         case 33: self = .hosts
@@ -213,12 +212,12 @@ extension ClientMessage {
 extension NodeRegistration {
     fileprivate var items: [CBOR] {
         [
-            .array(announcements.map { .bytes($0) }), .bytes(leaf), .bytes(issuer), .bytes(tombstone),
+            .byteStrings(announcements), .bytes(leaf), .bytes(issuer), .bytes(tombstone),
             .text(instanceFolder), .unsigned(UInt64(max(launcherProcessID, 0))),
         ]
     }
 
-    fileprivate init(_ fields: MessageFields) throws(CBORError) {
+    fileprivate init(_ fields: CBORFields) throws(CBORError) {
         announcements = try fields.byteStrings(
             0, "announcements", count: Limits.registrationAnnouncementsMaximum,
             bytes: Limits.announcementBytesMaximum)
@@ -226,7 +225,7 @@ extension NodeRegistration {
         issuer = try fields.bytes(2, "issuer", maximum: Limits.certificateBytesMaximum)
         tombstone = try fields.bytes(3, "tombstone", maximum: Limits.tombstoneBytesMaximum)
         instanceFolder = try fields.text(4, "instance directory", maximum: Limits.pathBytesMaximum)
-        launcherProcessID = try fields.processID(5)
+        launcherProcessID = try fields.integer(5, "process id")
     }
 }
 
@@ -251,8 +250,8 @@ extension NodeMessage {
             case .policy(let message): [.unsigned(6), message.item]
             case .hosts(let hosts): [.unsigned(32), .array(hosts.map(\.item))]
             case .reachable(let endpoints, let relays, let zone):
-                [.unsigned(33), .array(endpoints.map { .bytes($0.packed) })]
-                    + (relays.isEmpty && zone == nil ? [] : [.array(relays.map { .bytes($0.packed) })])
+                [.unsigned(33), .byteStrings(endpoints.map(\.packed))]
+                    + (relays.isEmpty && zone == nil ? [] : [.byteStrings(relays.map(\.packed))])
                     + (zone.map { [.text($0.name)] } ?? [])
             case .reach(let message): message.items
             case .probe(let port): [.unsigned(34), .unsigned(UInt64(port))]
@@ -264,14 +263,14 @@ extension NodeMessage {
             case .news(let message): [.unsigned(48)] + message.items
             case .manager(let statement): [.unsigned(50), .bytes(statement)]
             case .trust(let sequence): [.unsigned(51), .unsigned(sequence)]
-            case .clock(let time): [.unsigned(90), .unsigned(UInt64(clamping: time.milliseconds))]
+            case .clock(let time): [.unsigned(90), time.item]
             case .unknown(let kind): [.unsigned(kind)]
             }
         return CBOR.array(items).encoded()
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        let (kind, fields) = try MessageFields.read(bytes, of: "node's message")
+        let (kind, fields) = try CBORFields.nodeMessage(bytes, of: "node's message")
         switch kind {
         case 1:
             let age = fields.count > 1 ? try fields.unsigned(1, "announcement's age") : 0
@@ -287,12 +286,8 @@ extension NodeMessage {
             self = .tombstone(try fields.bytes(0, "tombstone", maximum: Limits.tombstoneBytesMaximum))
         case 4: self = .refused(try fields.text(0, "reason", maximum: Limits.nodeFrameBytesMaximum))
         case 5:
-            var isReachable: Bool?
-            if fields.count > 8, case .bool(let value) = try fields.item(8, "reachability") {
-                isReachable = value
-            }
             var status = NodeStatus(
-                processID: try fields.processID(0),
+                processID: try fields.integer(0, "process id"),
                 registrations: try fields.unsigned(1, "registrations"),
                 subscriptions: try fields.unsigned(2, "subscriptions"),
                 announcements: try fields.unsigned(3, "announcements"),
@@ -301,56 +296,49 @@ extension NodeMessage {
                 neighbours: try fields.unsigned(6, "neighbours"),
                 configurationProblem: try fields.text(
                     7, "configuration problem", maximum: Limits.logLineBytesMaximum),
-                isReachable: isReachable)
+                isReachable: fields[8]?.asBool)
             if fields.count > 11 {
-                status.relays = try Endpoint.list(try fields.item(9, "relays"))
+                status.relays = try fields.endpoints(9)
                 status.relayed = try fields.unsigned(10, "relayed connections")
-                status.seenAt = try Endpoint.list(try fields.item(11, "address")).first
+                status.seenAt = try fields.endpoints(11).first
             }
-            if fields.count > 12 { status.internet = InternetSearchStatus(try fields.item(12, "internet")) }
-            if fields.count > 13, case .array(let names) = try fields.item(13, "hosts") {
-                status.unlinked = names.prefix(Limits.hostsAllConnected).compactMap {
-                    if case .text(let name) = $0, WorkloadName.isLabel(name) { name } else { nil }
-                }
-            }
+            status.internet = fields[12].flatMap(InternetSearchStatus.init)
+            let names = fields[13]?.asArray?.prefix(Limits.hostsAllConnected) ?? []
+            status.unlinked = names.compactMap(\.asText).filter { WorkloadName.isLabel($0) }
             self = .status(status)
         case 6: self = .policy(try PolicyMessage(try fields.item(0, "policy message")))
         case 32...37: self = try NodeMessage.ofHosts(kind, fields)
         case ReachMessage.kinds: self = .reach(try ReachMessage(kind, fields))
-        case 48: self = .news(try OverlayMessage(fields.items))
+        case 48: self = .news(try OverlayMessage(fields.elements))
         case 50:
             self = .manager(
                 statement: try fields.bytes(0, "statement", maximum: Limits.managerStatementBytesMaximum))
         case 51: self = .trust(sequence: try fields.unsigned(0, "number of the bundle"))
         case 90:
             self = .clock(
-                WallTime(milliseconds: Int64(min(try fields.unsigned(0, "time"), Limits.wallTimeMaximum))))
+                WallTime(
+                    milliseconds: Int64(min(try fields.unsigned(0, "time"), WallTime.millisecondsMaximum))))
         default: self = .unknown(kind: kind)
         }
     }
 
-    private static func ofHosts(_ kind: UInt64, _ fields: MessageFields) throws(CBORError) -> NodeMessage {
+    private static func ofHosts(_ kind: UInt64, _ fields: CBORFields) throws(CBORError) -> NodeMessage {
         switch kind {
         case 32:
-            guard case .array(let items) = try fields.item(0, "hosts"),
-                items.count <= Limits.registeredHostsMaximum
-            else { throw .unexpected(field: "hosts") }
-            var hosts: [KnownHost] = []
-            for item in items { hosts.append(try KnownHost(item)) }
-            return .hosts(hosts)
+            return .hosts(
+                try fields.array(0, "hosts", atMost: Limits.registeredHostsMaximum).map(KnownHost.init))
         case 33:
             return .reachable(
-                try Endpoint.list(try fields.item(0, "endpoints")),
-                relays: fields.count > 1 ? try Endpoint.list(try fields.item(1, "relays")) : [],
+                try fields.endpoints(0),
+                relays: fields.count > 1 ? try fields.endpoints(1) : [],
                 zone: fields.count > 2
                     ? Zone(try fields.text(2, "zone", maximum: Limits.zoneBytesMaximum)) : nil)
-        case 34: return .probe(port: try fields.port(0))
+        case 34: return .probe(port: try fields.port(0, "port"))
         case 35:
-            guard case .bool(let isReached) = try fields.item(1, "outcome") else {
-                throw .unexpected(field: "outcome")
-            }
-            let seenAt = fields.count > 2 ? try Endpoint.list(.array([try fields.item(2, "address")])) : []
-            return .probed(port: try fields.port(0), isReached: isReached, seenAt: seenAt.first)
+            let seenAt = fields[2]?.asBytes.flatMap(Endpoint.init(packed:))
+            try fields.require(seenAt != nil || !fields.has(2), "endpoints")
+            return try .probed(
+                port: fields.port(0, "port"), isReached: fields.bool(1, "outcome"), seenAt: seenAt)
         case 36:
             return .renewal(
                 request: try fields.bytes(0, "trust request", maximum: Limits.certificateBytesMaximum))
@@ -358,5 +346,14 @@ extension NodeMessage {
             return .renewed(
                 certificate: try fields.bytes(0, "certificate", maximum: Limits.certificateBytesMaximum))
         }
+    }
+}
+
+extension CBORFields {
+    /// Reads a message of a node or its issuer, which fits into one frame.
+    package static func nodeMessage(_ bytes: [UInt8], of structure: String) throws(CBORError) -> (
+        kind: UInt64, fields: CBORFields
+    ) {
+        try message(bytes, of: structure, maximum: Limits.nodeFrameBytesMaximum)
     }
 }

@@ -63,9 +63,10 @@ extension CallRoute {
         ]
     }
 
-    init(_ fields: MessageFields) throws(CBORError) {
+    init(_ fields: CBORFields) throws(CBORError) {
         self.init(
-            number: try fields.callNumber(0), callee: try fields.instance(1),
+            number: try fields.bytes(0, "number", as: CallNumber.init),
+            callee: try fields.bytes(1, "instance", as: InstanceID.init),
             issuerKeyID: try fields.bytes(2, "issuer", count: 16),
             sealed: try fields.bytes(3, "sealed request", maximum: Limits.callRequestBytesMaximum),
             hops: min(try fields.unsigned(4, "hops"), Limits.callHopsMaximum))
@@ -79,7 +80,7 @@ extension ReachMessage {
         switch self {
         case .request(let route): return [.unsigned(38)] + route.items
         case .requested(let sealed, let issuer, let places):
-            return [.unsigned(39), .bytes(sealed), .bytes(issuer), .array(places.map { .bytes($0.packed) })]
+            return [.unsigned(39), .bytes(sealed), .bytes(issuer), .byteStrings(places.map(\.packed))]
         case .relayMe(let callees, let isAll):
             let list = callees.prefix(Limits.relayedCalleesInMessage).map { callee in
                 CBOR.array([
@@ -91,67 +92,44 @@ extension ReachMessage {
         case .waits(let number, let callee):
             return [.unsigned(42), .bytes(number.bytes), .bytes(callee.bytes)]
         case .fetch(let number, let places):
-            return [.unsigned(43), .bytes(number.bytes), .array(places.map { .bytes($0.packed) })]
+            return [.unsigned(43), .bytes(number.bytes), .byteStrings(places.map(\.packed))]
         case .detours(let places, let isOpen):
-            return [.unsigned(44), .array(places.map { .bytes($0.packed) }), .bool(isOpen)]
+            return [.unsigned(44), .byteStrings(places.map(\.packed)), .bool(isOpen)]
         }
     }
 
-    init(_ kind: UInt64, _ fields: MessageFields) throws(CBORError) {
+    init(_ kind: UInt64, _ fields: CBORFields) throws(CBORError) {
         switch kind {
         case 38: self = .request(try CallRoute(fields))
         case 39:
             self = .requested(
                 sealed: try fields.bytes(0, "sealed request", maximum: Limits.callRequestBytesMaximum),
                 issuerKeyID: try fields.bytes(1, "issuer", count: 16),
-                places: try Endpoint.list(try fields.item(2, "places")))
+                places: try fields.endpoints(2))
         case 40:
-            guard case .array(let items) = try fields.item(1, "callees"),
-                items.count <= Limits.relayedCalleesInMessage
-            else { throw .unexpected(field: "callees") }
-            var callees: [RelayedCallee] = []
-            for item in items { callees.append(try RelayedCallee(item)) }
-            self = .relayMe(callees, isAll: try fields.truth(0, "completeness"))
-        case 41: self = .relays(try fields.truth(0, "willingness"))
-        case 42: self = .waits(try fields.callNumber(0), for: try fields.instance(1))
+            let callees = try fields.array(1, "callees", atMost: Limits.relayedCalleesInMessage)
+            self = try .relayMe(callees.map(RelayedCallee.init), isAll: fields.bool(0, "completeness"))
+        case 41: self = .relays(try fields.bool(0, "willingness"))
+        case 42:
+            self = .waits(
+                try fields.bytes(0, "number", as: CallNumber.init),
+                for: try fields.bytes(1, "instance", as: InstanceID.init))
         case 43:
-            self = .fetch(try fields.callNumber(0), at: try Endpoint.list(try fields.item(1, "places")))
+            self = .fetch(try fields.bytes(0, "number", as: CallNumber.init), at: try fields.endpoints(1))
         default:
             self = .detours(
-                try Endpoint.list(try fields.item(0, "places"), atMost: Limits.detoursMaximum),
-                isOpen: try fields.truth(1, "openness"))
+                try fields.endpoints(0, atMost: Limits.detoursMaximum),
+                isOpen: try fields.bool(1, "openness"))
         }
     }
 }
 
 extension RelayedCallee {
     fileprivate init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 3, case .bytes(let topic) = parts[0],
-            let topic = TopicID(topic), case .bytes(let tagKey) = parts[1], tagKey.count == 32,
-            case .bytes(let id) = parts[2], let instance = InstanceID(id)
-        else { throw .unexpected(field: "callee") }
-        self.init(topic: topic, tagKey: tagKey, instance: instance)
-    }
-}
-
-extension MessageFields {
-    fileprivate func callNumber(_ index: Int) throws(CBORError) -> CallNumber {
-        guard let number = CallNumber(try bytes(index, "number", maximum: 16)) else {
-            throw .unexpected(field: "number")
-        }
-        return number
-    }
-
-    fileprivate func instance(_ index: Int) throws(CBORError) -> InstanceID {
-        guard let instance = InstanceID(try bytes(index, "instance", maximum: 16)) else {
-            throw .unexpected(field: "instance")
-        }
-        return instance
-    }
-
-    fileprivate func truth(_ index: Int, _ name: String) throws(CBORError) -> Bool {
-        guard case .bool(let value) = try item(index, name) else { throw .unexpected(field: name) }
-        return value
+        let fields = try CBORFields(array: item, of: "callee")
+        topic = try fields.bytes(0, as: TopicID.init)
+        tagKey = try fields.bytes(1, count: 32)
+        instance = try fields.bytes(2, as: InstanceID.init)
     }
 }
 

@@ -34,7 +34,7 @@ extension SavedMemory {
         let body = CBOR.array(
             [
                 .bytes(instance.bytes), .unsigned(incarnation),
-                .unsigned(UInt64(clamping: until.milliseconds)),
+                until.item,
             ] + left.map { .bytes($0) }
         ).encoded()
         return (0..<4).map { UInt8(truncatingIfNeeded: body.count >> (24 - 8 * $0)) } + body
@@ -58,27 +58,20 @@ extension SavedMemory {
     }
 
     private static func former(_ bytes: [UInt8]) throws(CBORError) -> [SavedMemory] {
-        guard case .array(let items) = try CBOR(canonical: bytes), items.first == .unsigned(1) else {
-            throw .unexpected(field: "version")
-        }
-        var memories: [SavedMemory] = []
-        for item in items.dropFirst() { memories.append(try SavedMemory(item)) }
-        return memories
+        let (version, fields) = try CBORFields.message(bytes, of: "version")
+        try fields.require(version == 1)
+        return try fields.elements.map(SavedMemory.init)
     }
 
     private init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count == 3 || parts.count == 6,
-            case .bytes(let id) = parts[0], let instance = InstanceID(id),
-            case .unsigned(let incarnation) = parts[1], case .unsigned(let end) = parts[2],
-            end <= Limits.wallTimeMaximum
-        else { throw .unexpected(field: "instance") }
-        self.instance = instance
-        self.incarnation = incarnation
-        until = WallTime(milliseconds: Int64(end))
-        guard parts.count == 6 else { return }
-        guard case .bytes(let bytes) = parts[3], case .bytes(let leaf) = parts[4],
-            case .bytes(let issuer) = parts[5]
-        else { throw .unexpected(field: "tombstone") }
-        tombstone = Left(bytes: bytes, leaf: leaf, issuer: issuer)
+        let fields = try CBORFields(array: item, of: "instance", atMost: 6)
+        instance = try fields.bytes(0, as: InstanceID.init)
+        incarnation = try fields.unsigned(1)
+        until = try fields.wallTime(2)
+        guard fields.has(3) else { return }
+        try fields.require(fields.count == 6)
+        tombstone = try Left(
+            bytes: fields.bytes(3, "tombstone"), leaf: fields.bytes(4, "tombstone"),
+            issuer: fields.bytes(5, "tombstone"))
     }
 }

@@ -40,9 +40,10 @@ package struct FreshnessBeacon: Hashable, Sendable {
         } catch { throw PolicyError(error) }
         do throws(CBORError) {
             guard let domain = TrustDomainID(try read.known.bytes(Key.trustDomain, "trust domain")),
-                let issuedAt = try read.known.time(Key.issuedAt, "issue time")
+                read.known.has(Key.issuedAt)
             else { throw .unexpected(field: "trust domain or issue time") }
-            (trustDomain, self.issuedAt) = (domain, issuedAt)
+            trustDomain = domain
+            issuedAt = try read.known.wallTime(Key.issuedAt, "issue time")
             keyID = try read.known.bytes(Key.keyID, "key id", count: 16)
         } catch { throw PolicyError(error) }
     }

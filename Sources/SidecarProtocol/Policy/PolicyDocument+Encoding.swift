@@ -54,7 +54,7 @@ extension PolicyDocument {
         } catch { throw PolicyError(error) }
         try self.init(fields: read.known)
         (version, unknown) = (read.version, read.unknown)
-        discovery = read.known[Key.internet] == .bool(true) ? .internet : .configs
+        discovery = read.known.isTrue(Key.internet) ? .internet : .configs
         let encodedRules = try PolicyDocument.rules(read.known, Key.rules)
         let channelRules = try PolicyDocument.rules(read.known, Key.channelRules)
         // Before the work, not after it.
@@ -74,7 +74,8 @@ extension PolicyDocument {
     private init(fields: CBORFields) throws(PolicyError) {
         do throws(CBORError) {
             guard let domain = TrustDomainID(try fields.bytes(Key.trustDomain, "trust domain")),
-                let issuedAt = try fields.time(Key.issuedAt, "issue time"),
+                let issuedAt = fields.has(Key.issuedAt)
+                    ? try fields.wallTime(Key.issuedAt, "issue time") : nil,
                 let mode = Mode(rawValue: try fields.unsigned(Key.mode, "mode")),
                 let unmatched = Unmatched(rawValue: try fields.unsigned(Key.unmatched, "unmatched"))
             else { throw .unexpected(field: "trust domain, issue time, mode or unmatched") }
@@ -85,35 +86,27 @@ extension PolicyDocument {
     }
 
     private static func rules(_ fields: CBORFields, _ key: UInt64) throws(PolicyError) -> [[UInt8]] {
-        guard fields[key] != nil else { return [] }
+        guard fields.has(key) else { return [] }
         do { return try fields.byteStrings(key, "rules") } catch { throw PolicyError(error) }
     }
 
     private mutating func readLists(_ fields: CBORFields) throws(CBORError) {
-        func items(_ key: UInt64, _ name: String) throws(CBORError) -> [CBOR] {
-            fields[key] == nil ? [] : try fields.array(key, name)
-        }
-        for item in try items(Key.revocations, "revocations") {
-            revocations.append(try PolicyRevocation(item))
-        }
-        for item in try items(Key.locks, "locks") { locks.append(try PolicyLock(item)) }
-        for item in try items(Key.freshnessKeys, "freshness keys") {
-            guard case .bytes(let bytes) = item, let key = SigningPublicKey(bytes) else {
-                throw .unexpected(field: "freshness keys")
+        revocations = try fields.optionalArray(Key.revocations, "revocations").map(PolicyRevocation.init)
+        locks = try fields.optionalArray(Key.locks, "locks").map(PolicyLock.init)
+        if fields.has(Key.freshnessKeys) {
+            freshnessKeys = try fields.list(Key.freshnessKeys, "freshness keys") {
+                $0.asBytes.flatMap(SigningPublicKey.init)
             }
-            freshnessKeys.append(key)
         }
-        for item in try items(Key.settles, "settled heads") {
-            settles.append(try PolicyHead(frame: item))
-        }
-        for item in try items(Key.splits, "splits") { splits.append(try TrafficSplit(item)) }
+        settles = try fields.optionalArray(Key.settles, "settled heads").map(PolicyHead.init(frame:))
+        splits = try fields.optionalArray(Key.splits, "splits").map(TrafficSplit.init)
         if let item = fields[Key.ledger] { ledger = try PolicyLedger(item) }
     }
 
     /// The first field that is impossible, or past its limit.
     var impossibleField: String? {
         if epoch == 0 || epoch == .max { return "epoch" }
-        if !(0...Int64(Limits.wallTimeMaximum)).contains(issuedAt.milliseconds) { return "issue time" }
+        if !(0...Int64(WallTime.millisecondsMaximum)).contains(issuedAt.milliseconds) { return "issue time" }
         if rules.count > Limits.policyRulesMaximum { return "number of rules" }
         if channelRules.count > Limits.policyChannelRulesMaximum { return "number of rules about channels" }
         if revocations.count > Limits.policyRevocationsMaximum { return "number of revocations" }
@@ -160,10 +153,15 @@ extension PolicyRevocation {
     }
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count == 3, case .unsigned(let kind) = parts[0],
-            case .text(let reason) = parts[2], let subject = Subject(kind: kind, parts[1])
-        else { throw .unexpected(field: "revocations") }
-        self.init(subject, reason: reason)
+        let fields = try CBORFields(array: item, of: "revocations", count: 3)
+        switch try fields.unsigned(0) {
+        case 0: subject = .identity(try fields.text(1, as: WorkloadName.init(written:)))
+        case 1: subject = .instance(try fields.bytes(1, as: InstanceID.init))
+        case 2: subject = .issuer(keyID: try fields.bytes(1))
+        case 3: subject = .serial(try fields.unsigned(1))
+        default: throw fields.refusal()
+        }
+        reason = try fields.text(2)
     }
 
     fileprivate var isPossible: Bool {
@@ -172,23 +170,13 @@ extension PolicyRevocation {
     }
 }
 
-extension PolicyRevocation.Subject {
-    fileprivate init?(kind: UInt64, _ value: CBOR) {
-        switch (kind, value) {
-        case (0, .text(let text)):
-            guard let pattern = IdentityPattern(written: text),
-                case .exactly(let namespace) = pattern.namespace,
-                case .exactly(let name) = pattern.name,
-                let workload = try? WorkloadName(namespace: namespace, name: name)
-            else { return nil }
-            self = .identity(workload)
-        case (1, .bytes(let bytes)):
-            guard let id = InstanceID(bytes) else { return nil }
-            self = .instance(id)
-        case (2, .bytes(let keyID)): self = .issuer(keyID: keyID)
-        case (3, .unsigned(let number)): self = .serial(number)
-        default: return nil
-        }
+extension WorkloadName {
+    /// A name as a policy writes it: a pattern without wildcards.
+    init?(written text: String) {
+        guard let pattern = IdentityPattern(written: text), case .exactly(let namespace) = pattern.namespace,
+            case .exactly(let name) = pattern.name
+        else { return nil }
+        try? self.init(namespace: namespace, name: name)
     }
 }
 
@@ -196,15 +184,14 @@ extension PolicyLock {
     fileprivate var item: CBOR { .array([.text(pattern.description), until.item, .text(reason)]) }
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count == 3, case .text(let text) = parts[0],
-            case .unsigned(let until) = parts[1], until <= Limits.wallTimeMaximum,
-            case .text(let reason) = parts[2], let pattern = IdentityPattern(written: text)
-        else { throw .unexpected(field: "locks") }
-        self.init(pattern, until: WallTime(milliseconds: Int64(until)), reason: reason)
+        let fields = try CBORFields(array: item, of: "locks", count: 3)
+        pattern = try fields.text(0, as: IdentityPattern.init(written:))
+        until = try fields.wallTime(1)
+        reason = try fields.text(2)
     }
 
     fileprivate var isPossible: Bool {
         reason.utf8.count <= Limits.policyReasonBytesMaximum
-            && (0...Int64(Limits.wallTimeMaximum)).contains(until.milliseconds)
+            && (0...Int64(WallTime.millisecondsMaximum)).contains(until.milliseconds)
     }
 }

@@ -156,30 +156,16 @@ extension PolicyLedger {
     }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count == 3, case .unsigned(let epoch) = parts[0],
-            let since = WallTime(item: parts[1]), case .array(let items) = parts[2],
-            items.count <= Limits.policyRevocationsMaximum
-        else { throw .unexpected(field: "ledger") }
-        self.init(epoch: epoch, rulesSince: since)
-        for item in items {
-            guard case .array(let parts) = item, (2...3).contains(parts.count),
-                case .bytes(let id) = parts[0],
-                id.count == 16, case .unsigned(let count) = parts[1], (2...UInt64(UInt32.max)).contains(count)
-            else { throw .unexpected(field: "ledger") }
-            let until = parts.count == 3 ? WallTime(item: parts[2]) : nil
-            guard parts.count == 2 || until != nil else { throw .unexpected(field: "ledger") }
-            turns[id] = Turns(count: count, until: until)
+        let fields = try CBORFields(array: item, of: "ledger", count: 3)
+        try self.init(epoch: fields.unsigned(0), rulesSince: fields.wallTime(1))
+        for item in try fields.array(2, atMost: Limits.policyRevocationsMaximum) {
+            let row = try CBORFields(array: item, of: "ledger", atMost: 3)
+            turns[try row.bytes(0, count: 16)] = try Turns(
+                count: row.unsigned(1, in: 2...UInt64(UInt32.max)), until: row.has(2) ? row.wallTime(2) : nil)
         }
     }
 }
 
 extension WallTime {
     fileprivate static let latest = WallTime(milliseconds: .max)
-
-    fileprivate init?(item: CBOR) {
-        guard case .unsigned(let milliseconds) = item, milliseconds <= Limits.wallTimeMaximum else {
-            return nil
-        }
-        self.init(milliseconds: Int64(milliseconds))
-    }
 }

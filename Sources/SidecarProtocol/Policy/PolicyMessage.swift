@@ -51,39 +51,26 @@ extension PolicyMessage {
     }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, case .unsigned(let kind)? = parts.first else {
-            throw .unexpected(field: "policy message")
-        }
+        let (kind, fields) = try CBORFields.message(item, of: "policy message")
         switch kind {
-        case 1:
-            guard parts.count > 1 else { throw .unexpected(field: "head") }
-            self = .head(try PolicyHead(frame: parts[1]))
+        case 1: self = .head(try PolicyHead(frame: fields.item(0, "head")))
         case 2:
-            guard parts.count > 2, case .unsigned(let offset) = parts[2],
-                offset < Limits.policyBytesMaximum
-            else { throw .unexpected(field: "request") }
-            self = .request(try PolicyHead(frame: parts[1]), offset: UInt32(offset))
-        case 3: self = .part(try PolicyPart(parts))
-        case 4:
-            guard parts.count > 1, case .bytes(let bytes) = parts[1],
-                bytes.count <= Limits.beaconBytesMaximum
-            else { throw .unexpected(field: "beacon") }
-            self = .beacon(bytes)
+            let offset = try fields.unsigned(1, "request", below: UInt64(Limits.policyBytesMaximum))
+            self = .request(try PolicyHead(frame: fields.item(0)), offset: UInt32(offset))
+        case 3: self = .part(try PolicyPart(fields))
+        case 4: self = .beacon(try fields.bytes(0, "beacon", maximum: Limits.beaconBytesMaximum))
         default: self = .unknown(kind: kind)
         }
     }
 }
 
 extension PolicyPart {
-    fileprivate init(_ parts: [CBOR]) throws(CBORError) {
-        guard parts.count > 4, case .unsigned(let offset) = parts[2], case .unsigned(let total) = parts[3],
-            case .bytes(let bytes) = parts[4], total <= Limits.policyBytesMaximum, offset < total,
-            !bytes.isEmpty, bytes.count <= Limits.policyPartBytesMaximum,
-            offset + UInt64(bytes.count) <= total
-        else { throw .unexpected(field: "part") }
-        self.init(
-            head: try PolicyHead(frame: parts[1]), offset: UInt32(offset), total: UInt32(total),
-            bytes: bytes)
+    fileprivate init(_ fields: CBORFields) throws(CBORError) {
+        offset = try fields.integer(1, "part")
+        total = UInt32(try fields.unsigned(2, "part", in: 1...UInt64(Limits.policyBytesMaximum)))
+        bytes = try fields.bytes(3, "part", maximum: Limits.policyPartBytesMaximum)
+        head = try PolicyHead(frame: fields.item(0))
+        try fields.require(!bytes.isEmpty && Int(offset) + bytes.count <= Int(total), "part")
     }
 }
 

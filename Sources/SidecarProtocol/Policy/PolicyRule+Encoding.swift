@@ -33,8 +33,8 @@ extension PolicyRule {
         fields[Key.to] = to.item
         fields[Key.ports] = ports.map { .array($0.map { .unsigned(UInt64($0)) }) }
         fields[Key.protocol] = self.protocol.map { .unsigned(UInt64($0.rawValue)) }
-        fields[Key.topics] = topics.map { .array($0.map { .text($0) }) }
-        fields[Key.channels] = channels.map { .array($0.map { .text($0) }) }
+        fields[Key.topics] = topics.map { .texts($0) }
+        fields[Key.channels] = channels.map { .texts($0) }
         fields[Key.notBefore] = window.notBefore.map(\.item)
         fields[Key.notAfter] = window.notAfter.map(\.item)
         fields[Key.daily] = window.daily.map {
@@ -48,11 +48,9 @@ extension PolicyRule {
         let fields = try CBORFields(
             policy: bytes, of: "rule", keys: Key.action...(namesChannels ? Key.channels : Key.daily))
         do throws(CBORError) {
-            guard let action = Action(rawValue: try fields.unsigned(Key.action, "rule's action")) else {
-                throw .unexpected(field: "rule's action")
-            }
             self.init(
-                action, name: try fields.text(Key.name, "rule's name"),
+                try fields.choice(Key.action, "rule's action"),
+                name: try fields.text(Key.name, "rule's name"),
                 from: try Party(fields[Key.from], "from"), to: try Party(fields[Key.to], "to"))
             try readConditions(fields)
             if namesChannels { channels = try fields.texts(Key.channels, "rule's channels") }
@@ -62,31 +60,23 @@ extension PolicyRule {
     }
 
     private mutating func readConditions(_ fields: CBORFields) throws(CBORError) {
-        if fields[Key.ports] != nil {
-            var ports: [UInt16] = []
-            for item in try fields.array(Key.ports, "rule's ports") {
-                guard case .unsigned(let number) = item, let port = UInt16(exactly: number) else {
-                    throw .unexpected(field: "rule's ports")
-                }
-                ports.append(port)
+        if fields.has(Key.ports) {
+            ports = try fields.list(Key.ports, "rule's ports") {
+                $0.asUnsigned.flatMap(UInt16.init(exactly:))
             }
-            self.ports = ports
         }
-        if fields[Key.protocol] != nil {
-            let number: UInt8 = try fields.integer(Key.protocol, "rule's protocol")
-            guard let known = FlowProtocol(rawValue: number) else {
-                throw .unexpected(field: "rule's protocol")
-            }
-            self.protocol = known
+        if fields.has(Key.protocol) { self.protocol = try fields.choice(Key.protocol, "rule's protocol") }
+        if fields.has(Key.topics) { topics = try fields.texts(Key.topics, "rule's topics") }
+        if fields.has(Key.notBefore) {
+            window.notBefore = try fields.wallTime(Key.notBefore, "rule's not-before")
         }
-        if fields[Key.topics] != nil { topics = try fields.texts(Key.topics, "rule's topics") }
-        window.notBefore = try fields.time(Key.notBefore, "rule's not-before")
-        window.notAfter = try fields.time(Key.notAfter, "rule's not-after")
+        if fields.has(Key.notAfter) {
+            window.notAfter = try fields.wallTime(Key.notAfter, "rule's not-after")
+        }
         guard let item = fields[Key.daily] else { return }
-        guard case .array(let parts) = item, parts.count == 2, case .unsigned(let start) = parts[0],
-            case .unsigned(let end) = parts[1], start < 1440, end <= 1440
-        else { throw .unexpected(field: "rule's daily window") }
-        window.daily = Window.Daily(start: UInt16(start), end: UInt16(end))
+        let daily = try CBORFields(array: item, of: "rule's daily window", count: 2)
+        window.daily = try Window.Daily(
+            start: UInt16(daily.unsigned(0, below: 1440)), end: UInt16(daily.unsigned(1, in: 0...1440)))
     }
 
     /// The first field past its limit.
@@ -103,7 +93,7 @@ extension PolicyRule {
         }
         if let daily = window.daily, daily.start >= 1440 || daily.end > 1440 { return "daily window" }
         for time in [window.notBefore, window.notAfter] {
-            if let time, !(0...Int64(Limits.wallTimeMaximum)).contains(time.milliseconds) {
+            if let time, !(0...Int64(WallTime.millisecondsMaximum)).contains(time.milliseconds) {
                 return "window"
             }
         }
@@ -129,35 +119,27 @@ extension PolicyRule.Party {
 
     fileprivate var item: CBOR {
         var fields = CBORFields()
-        fields[Key.patterns] = .array(patterns.map { .text($0.description) })
+        fields[Key.patterns] = .texts(patterns.map(\.description))
         fields[Key.labels] =
-            labels.isEmpty ? nil : .map(labels.map { CBOR.Pair(.text($0.key), .text($0.value)) })
-        fields[Key.versions] = versions.map { .array($0.map { .text($0) }) }
-        fields[Key.executables] = executables.map { .array($0.map { .bytes($0) }) }
+            labels.isEmpty ? nil : .members(labels, as: CBOR.text)
+        fields[Key.versions] = versions.map { .texts($0) }
+        fields[Key.executables] = executables.map { .byteStrings($0) }
         fields[Key.believesOwnWord] = believesOwnWord ? .bool(true) : nil
         return fields.item
     }
 
     fileprivate init(_ item: CBOR?, _ end: String) throws(CBORError) {
-        guard let item else { throw .unexpected(field: "rule's \(end)") }
         let fields = try CBORFields(item, of: "rule's \(end)")
         guard fields.hasOnly(Key.patterns...Key.believesOwnWord) else {
             throw .unexpected(field: "rule's \(end): unknown condition")
         }
-        var patterns: [IdentityPattern] = []
-        for text in try fields.texts(Key.patterns, "rule's \(end)") {
-            guard let pattern = IdentityPattern(written: text) else {
-                throw .unexpected(field: "rule's \(end)")
-            }
-            patterns.append(pattern)
-        }
-        self.init(patterns)
-        if let item = fields[Key.labels] { labels = try CertificateContents.labels(item) }
-        if fields[Key.versions] != nil { versions = try fields.texts(Key.versions, "rule's versions") }
-        if fields[Key.executables] != nil {
+        self.init(try fields.texts(Key.patterns, as: IdentityPattern.init(written:)))
+        if fields.has(Key.labels) { labels = try fields.members(Key.labels, "labels", as: \.asText) }
+        if fields.has(Key.versions) { versions = try fields.texts(Key.versions, "rule's versions") }
+        if fields.has(Key.executables) {
             executables = try fields.byteStrings(Key.executables, "rule's executables")
         }
-        if fields[Key.believesOwnWord] != nil {
+        if fields.has(Key.believesOwnWord) {
             believesOwnWord = try fields.bool(Key.believesOwnWord, "rule's own word")
         }
     }
@@ -191,28 +173,14 @@ extension CBORFields {
     init(policy bytes: [UInt8], of structure: String, keys: ClosedRange<UInt64>) throws(PolicyError) {
         do { try self.init(try CBOR(canonical: bytes), of: structure) } catch { throw PolicyError(error) }
         for pair in pairs {
-            guard case .unsigned(let key) = pair.key else { throw .invalid(field: "key of a \(structure)") }
+            guard let key = pair.key.asUnsigned else { throw .invalid(field: "key of a \(structure)") }
             guard keys.contains(key) else { throw .unknownCriticalField(key) }
         }
     }
 
     func hasOnly(_ keys: ClosedRange<UInt64>) -> Bool {
-        pairs.allSatisfy { pair in
-            if case .unsigned(let key) = pair.key { keys.contains(key) } else { false }
-        }
+        pairs.allSatisfy { $0.key.asUnsigned.map(keys.contains) == true }
     }
-
-    /// Nil where the field is absent.
-    func time(_ key: UInt64, _ name: String) throws(CBORError) -> WallTime? {
-        guard self[key] != nil else { return nil }
-        let milliseconds = try unsigned(key, name)
-        guard milliseconds <= Limits.wallTimeMaximum else { throw .unexpected(field: name) }
-        return WallTime(milliseconds: Int64(milliseconds))
-    }
-}
-
-extension WallTime {
-    var item: CBOR { .unsigned(UInt64(clamping: milliseconds)) }
 }
 
 extension IdentityPattern {

@@ -23,10 +23,9 @@ package struct SignedPolicy: Sendable, Hashable {
         let signedBytes: [UInt8]
         let signed: SignedBytes
         do throws(CBORError) {
-            guard case .array(let parts) = try CBOR(canonical: bytes), parts.count == 2,
-                case .bytes(let first) = parts[0], case .bytes(let second) = parts[1]
-            else { throw .unexpected(field: "signed policy") }
-            (signedBytes, certificateBytes) = (first, second)
+            let fields = try CBORFields(array: CBOR(canonical: bytes), of: "signed policy", count: 2)
+            signedBytes = try fields.bytes(0)
+            certificateBytes = try fields.bytes(1)
             signed = try SignedBytes(canonical: signedBytes)
         } catch { throw PolicyError(error) }
         do { certificate = try Certificate(canonical: certificateBytes) } catch {
@@ -42,7 +41,7 @@ package struct SignedPolicy: Sendable, Hashable {
 
     /// Whether the certificate's key has signed it.
     fileprivate var isSigned: Bool {
-        guard case .array(let parts)? = try? CBOR(canonical: encoded), case .bytes(let bytes)? = parts.first,
+        guard let bytes = try? CBORFields(array: CBOR(canonical: encoded)).bytes(0),
             let signed = try? SignedBytes(canonical: bytes)
         else { return false }
         return signed.isValid(context: .policy, signedBy: certificate.signingKey)

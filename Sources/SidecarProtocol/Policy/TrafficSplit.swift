@@ -63,21 +63,13 @@ extension TrafficSplit {
     }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count == 3, case .text(let name) = parts[0],
-            let pattern = IdentityPattern(written: name), case .exactly(let namespace) = pattern.namespace,
-            case .exactly(let label) = pattern.name,
-            let workload = try? WorkloadName(namespace: namespace, name: label),
-            case .unsigned(let since) = parts[1], since <= Limits.wallTimeMaximum,
-            case .array(let items) = parts[2]
-        else { throw .unexpected(field: "splits") }
-        var shares: [Share] = []
-        for item in items {
-            guard case .array(let parts) = item, parts.count == 2, case .text(let version) = parts[0],
-                case .unsigned(let number) = parts[1], let weight = UInt32(exactly: number)
-            else { throw .unexpected(field: "splits") }
-            shares.append(Share(version, weight))
+        let fields = try CBORFields(array: item, of: "splits", count: 3)
+        workload = try fields.text(0, as: WorkloadName.init(written:))
+        since = try fields.wallTime(1)
+        shares = try fields.list(2) { item in
+            let row = try CBORFields(array: item, count: 2)
+            return try Share(row.text(0), row.integer(1))
         }
-        self.init(workload, shares, since: WallTime(milliseconds: Int64(since)))
     }
 
     /// Some versions, each once, of which one at least has a weight.
@@ -86,7 +78,7 @@ extension TrafficSplit {
         return (1...Limits.splitSharesMaximum).contains(shares.count) && labels.count == shares.count
             && Set(labels).count == labels.count && shares.contains { $0.weight > 0 }
             && shares.allSatisfy { $0.version.utf8.count <= Limits.versionBytesMaximum }
-            && (0...Int64(Limits.wallTimeMaximum)).contains(since.milliseconds)
+            && (0...Int64(WallTime.millisecondsMaximum)).contains(since.milliseconds)
     }
 }
 

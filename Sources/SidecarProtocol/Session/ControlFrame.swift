@@ -170,11 +170,7 @@ extension ControlFrame {
 
     /// Nil where a newer version says it in another way: the frame is one that may be skipped.
     private static func bundle(_ item: CBOR) -> ControlFrame? {
-        switch item {
-        case .unsigned(let number): .bundle(number)
-        case .array(let items): items.first.flatMap(bundle)
-        default: nil
-        }
+        item.asUnsigned.map { .bundle($0) } ?? item.asArray?.first.flatMap(bundle)
     }
 
     private static func item(_ body: UnsafeRawBufferPointer) throws(CBORError) -> CBOR {
@@ -261,29 +257,14 @@ extension CallInterest {
     }
 
     fileprivate static func question(_ item: CBOR) -> UInt64? {
-        switch item {
-        case .unsigned(let number): return number
-        case .array(let items):
-            guard case .array(let last)? = items.last, case .unsigned(let number)? = last.first else {
-                return nil
-            }
-            return number
-        default: return nil
-        }
+        item.asUnsigned ?? item.asArray?.last?.asArray?.first?.asUnsigned
     }
 
     /// Items that aren't ports, and ports beyond the limit, get no verdict. Whoever asks in a way that isn't
     /// known is told of every port: a verdict says only what its reader may do.
     fileprivate init(_ item: CBOR) {
-        guard case .array(let items) = item else {
-            self = .anyPort
-            return
-        }
-        self = .ports(
-            items.prefix(Limits.statedPortsMaximum).compactMap {
-                guard case .unsigned(let number) = $0 else { return nil }
-                return UInt16(exactly: number)
-            })
+        let numbers = item.asArray?.prefix(Limits.statedPortsMaximum).compactMap(\.asUnsigned)
+        self = numbers.map { .ports($0.compactMap(UInt16.init(exactly:))) } ?? .anyPort
     }
 }
 
@@ -292,10 +273,8 @@ extension PolicyHead {
     var item: CBOR { .array([.unsigned(epoch), .bytes(hash)]) }
 
     init(frame item: CBOR) throws(CBORError) {
-        guard case .array(let items) = item, items.count >= 2, case .unsigned(let epoch) = items[0],
-            case .bytes(let hash) = items[1], let head = PolicyHead(epoch: epoch, hash: hash)
-        else { throw .unexpected(field: "head") }
-        self = head
+        let fields = try CBORFields(array: item, of: "head")
+        self = try fields.bytes(1) { PolicyHead(epoch: try fields.unsigned(0), hash: $0) }
     }
 }
 
@@ -320,31 +299,31 @@ extension Verdicts {
     }
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let items) = item, items.count >= 3, case .unsigned(let epoch) = items[1],
-            case .array(let ports) = items[2]
-        else { throw .unexpected(field: "verdicts") }
-        self.init(head: try PolicyHead(frame: items[0]), decisionEpoch: epoch, ports: [])
-        for port in ports.prefix(Limits.statedPortsMaximum) {
+        let fields = try CBORFields(array: item, of: "verdicts")
+        try self.init(head: PolicyHead(frame: fields.item(0)), decisionEpoch: fields.unsigned(1), ports: [])
+        for port in try fields.array(2).prefix(Limits.statedPortsMaximum) {
             if let port = try Port(port) { self.ports.append(port) }
         }
-        if items.count > 3 { load = InstanceLoad(items[3]) }
-        if items.count > 4, case .unsigned(let number) = items[4] { question = number }
+        load = fields[3].flatMap(InstanceLoad.init)
+        question = fields[4]?.asUnsigned
     }
 }
 
 extension Verdicts.Port {
     /// Nil for a port of a protocol that a newer version has added: nobody here can call it.
     fileprivate init?(_ item: CBOR) throws(CBORError) {
-        guard case .array(let items) = item, items.count >= 4, case .unsigned(let number) = items[0],
-            let port = UInt16(exactly: number), case .unsigned(let ip) = items[1],
-            case .unsigned(let raw) = items[2], case .text(let rule) = items[3]
-        else { throw .unexpected(field: "port") }
-        guard let known = UInt8(exactly: ip).flatMap(FlowProtocol.init) else { return nil }
+        let fields = try CBORFields(array: item, of: "port")
+        let port: UInt16 = try fields.integer(0)
+        let raw = try fields.unsigned(2)
+        let rule = try fields.text(3)
+        guard let known = UInt8(exactly: try fields.unsigned(1)).flatMap(FlowProtocol.init) else {
+            return nil
+        }
         // A verdict that isn't known isn't permission.
         self.init(
             port: ServicePort(port, known),
             verdict: UInt8(exactly: raw).flatMap(Verdicts.Verdict.init) ?? .deny, rule: rule.cut,
-            isStarting: items.count > 4 && items[4] == .bool(true))
+            isStarting: fields.isTrue(4))
     }
 }
 

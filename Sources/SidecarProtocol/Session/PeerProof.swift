@@ -31,8 +31,8 @@ struct PeerProof {
         fields[3] = .array([.bytes(issuer)])
         if !ciphers.isEmpty { fields[64] = .unsigned(ciphers.rawValue) }
         fields[66] = encapsulation.map { .bytes($0) }
-        if !statements.isEmpty { fields[100] = .array(statements.map { .bytes($0) }) }
-        if let time { fields[180] = .unsigned(UInt64(clamping: time.milliseconds)) }
+        if !statements.isEmpty { fields[100] = .byteStrings(statements) }
+        if let time { fields[180] = time.item }
         return fields.item.encoded()
     }
 
@@ -49,11 +49,9 @@ struct PeerProof {
             guard issuers.count == 1 else { throw CBORError.unexpected(field: "chain") }
             issuer = issuers[0]
             ciphers = RecordCiphers(rawValue: fields[64] == nil ? 0 : try fields.unsigned(64, "ciphers"))
-            if fields[66] != nil { encapsulation = try fields.bytes(66, "ML-KEM") }
-            if fields[100] != nil { statements = try fields.byteStrings(100, "statements") }
-            if case .unsigned(let stated)? = fields[180], stated <= Limits.wallTimeMaximum {
-                time = WallTime(milliseconds: Int64(stated))
-            }
+            if fields.has(66) { encapsulation = try fields.bytes(66, "ML-KEM") }
+            if fields.has(100) { statements = try fields.byteStrings(100, "statements") }
+            time = fields[180]?.asWallTime
         } catch { throw .handshakePayload(error) }
     }
 

@@ -33,7 +33,7 @@ package struct CertificateOrder {
                 "\(site.httpPort)",
             ]
             + site.variables.map { "\($0)=\($1)" }.sorted()
-        return String(CBOR.array(texts.map { .text($0) }).shortHash, radix: 16)
+        return String(CBOR.texts(texts).shortHash, radix: 16)
     }
 
     func failure(in store: SiteStore) -> SiteRecord? {

@@ -112,23 +112,17 @@ package struct SiteExchange {
 extension SiteExchange.Message {
     func encoded() -> [UInt8] {
         CBOR.array([
-            .map(ranks.map { CBOR.Pair(.text($0.key), .unsigned($0.value)) }), .array(records.map(\.item)),
+            .members(ranks, as: CBOR.unsigned), .array(records.map(\.item)),
             .text(awaited),
             .bool(hasLego), .text(problem),
         ]).encoded()
     }
 
     init?(_ bytes: [UInt8]) {
-        guard case .array(let parts)? = try? CBOR(canonical: bytes), parts.count >= 5,
-            case .map(let pairs) = parts[0],
-            case .array(let items) = parts[1], case .text(let awaited) = parts[2],
-            case .text(let problem) = parts[4]
+        guard let fields = try? CBORFields(array: CBOR(canonical: bytes)), let ranks = fields[0]?.asMembers
         else { return nil }
-        self.init(
-            records: items.compactMap { SiteRecord($0) }, awaited: awaited, hasLego: parts[3] == .bool(true),
-            problem: problem)
-        for pair in pairs {
-            if case .text(let id) = pair.key, case .unsigned(let rank) = pair.value { ranks[id] = rank }
-        }
+        try? self.init(
+            ranks: ranks.compactMapValues(\.asUnsigned), records: fields.array(1).compactMap(SiteRecord.init),
+            awaited: fields.text(2), hasLego: fields.isTrue(3), problem: fields.text(4))
     }
 }

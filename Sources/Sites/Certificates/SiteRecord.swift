@@ -47,18 +47,14 @@ package struct SiteRecord: Equatable {
     var item: CBOR {
         let texts = [kind.rawValue, name, host, key, certificate, source, what, fix]
         let numbers = [rank] + [time, begin, end, failures, isForced ? 1 : 0].map { UInt64(clamping: $0) }
-        return .array([.array(texts.map { .text($0) }), .array(numbers.map { .unsigned($0) })])
+        return .array([.texts(texts), .array(numbers.map { .unsigned($0) })])
     }
 
     /// Later versions may add to both lists.
     init?(_ item: CBOR) {
-        guard case .array(let parts) = item, parts.count >= 2, case .array(let first) = parts[0],
-            case .array(let second) = parts[1]
-        else { return nil }
-        let texts: [String] = first.compactMap { if case .text(let text) = $0 { text } else { nil } }
-        let numbers: [UInt64] = second.compactMap {
-            if case .unsigned(let number) = $0 { number } else { nil }
-        }
+        guard let fields = try? CBORFields(array: item) else { return nil }
+        let texts = fields.understood(0, as: \.asText)
+        let numbers = fields.understood(1, as: \.asUnsigned)
         guard texts.count >= 8, numbers.count >= 6, let kind = Kind(rawValue: texts[0]), numbers[0] < 1 << 62,
             numbers[1...5].allSatisfy({ $0 < 1 << 40 })
         else { return nil }

@@ -28,7 +28,7 @@ struct CaddyConfiguration {
             all.append((certificate, key))
         }
         pairs = all.map { .object(["certificate": .text($0), "key": .text($1)]) }
-        digest = CBOR.array(all.map { .text($0.0) }).shortHash
+        digest = CBOR.texts(all.map(\.0)).shortHash
     }
 
     /// The port inside the workload to which a host's UDP port leads.

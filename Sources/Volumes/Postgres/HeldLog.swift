@@ -42,10 +42,10 @@ package struct HeldLog {
 
     private var state: State? {
         guard let bytes = try? FileContent.read(stateFile, atMost: 1_024),
-            case .array(let parts)? = try? CBOR(canonical: bytes), parts.count >= 3,
-            case .bytes(let last) = parts[0], let end = try? LogPosition(canonical: last),
-            case .unsigned(let start) = parts[1], case .unsigned(let size) = parts[2], start <= end.page,
-            (1...1 << 30).contains(size)
+            let fields = try? CBORFields(array: CBOR(canonical: bytes)),
+            let end = try? LogPosition(canonical: fields.bytes(0)),
+            let start = try? fields.unsigned(1), start <= end.page,
+            let size = try? fields.unsigned(2, in: 1...1 << 30)
         else { return nil }
         return State(end: end, start: Int(start), segmentBytes: Int(size))
     }

@@ -17,12 +17,11 @@ struct LogPosition: Equatable {
 
 extension LogPosition {
     init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), parts.count >= 3,
-            case .bytes(let identity) = parts[0], case .unsigned(let page) = parts[1],
-            case .unsigned(let time) = parts[2], max(page, time) < 1 << 60,
-            Int(page) % PostgresLog.pageBytes == 0
-        else { throw .unexpected(field: "position in the log") }
-        self.init(identity: identity, page: Int(page), snapshotTime: time)
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "position in the log")
+        identity = try fields.bytes(0)
+        page = Int(try fields.unsigned(1, below: 1 << 60))
+        snapshotTime = try fields.unsigned(2, below: 1 << 60)
+        try fields.require(page % PostgresLog.pageBytes == 0)
     }
 }
 
@@ -51,24 +50,18 @@ struct LogBatch: Equatable {
     func encoded() -> [UInt8] {
         CBOR.array([
             .unsigned(outcome.rawValue), .bytes(start.encoded()), .unsigned(time),
-            .array(pages.map { .bytes($0) }),
+            .byteStrings(pages),
         ]).encoded()
     }
 }
 
 extension LogBatch {
     init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), parts.count >= 4,
-            case .unsigned(let number) = parts[0], let outcome = Outcome(rawValue: number),
-            case .bytes(let start) = parts[1], case .unsigned(let time) = parts[2], time < 1 << 60,
-            case .array(let items) = parts[3]
-        else { throw .unexpected(field: "batch of the log") }
-        self.init(outcome: outcome, start: try LogPosition(canonical: start), time: time)
-        for item in items {
-            guard case .bytes(let page) = item, page.count == PostgresLog.pageBytes else {
-                throw .unexpected(field: "page of the log")
-            }
-            pages.append(page)
-        }
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "batch of the log", atLeast: 4)
+        outcome = try fields.choice(0)
+        start = try LogPosition(canonical: fields.bytes(1))
+        time = try fields.unsigned(2, below: 1 << 60)
+        pages = try fields.array(3).map { $0.asBytes ?? [] }
+        try fields.require(pages.allSatisfy { $0.count == PostgresLog.pageBytes }, "page of the log")
     }
 }

@@ -102,50 +102,45 @@ extension SnapshotIndex {
     }
 
     init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), parts.count >= 2,
-            case .array(let names) = parts[0], case .array(let files) = parts[1]
-        else { throw .unexpected(field: "index") }
-        for item in files { try readNode(item) }
-        for item in names { try readEntry(item) }
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "index")
+        for item in try fields.array(1) { try readNode(item) }
+        for item in try fields.array(0) { try readEntry(item) }
     }
 
     private mutating func readNode(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 8, case .unsigned(let id) = parts[0],
-            case .unsigned(let mode) = parts[1], case .unsigned(let user) = parts[2],
-            case .unsigned(let group) = parts[3], case .unsigned(let modified) = parts[4],
-            case .unsigned(let size) = parts[5], case .bytes(let content) = parts[6],
-            case .array(let attributes) = parts[7], max(mode, user, group) <= UInt32.max, size < 1 << 50
-        else { throw .unexpected(field: "file") }
-        var node = Node(
-            mode: UInt32(mode), user: UInt32(user), group: UInt32(group), modified: modified, size: Int(size),
-            content: content)
+        let fields = try CBORFields(array: item, of: "file")
+        var node = try Node(
+            mode: fields.integer(1), user: fields.integer(2), group: fields.integer(3),
+            modified: fields.unsigned(4), size: Int(fields.unsigned(5, below: 1 << 50)),
+            content: fields.bytes(6))
         let isSound: Bool =
             switch node.type {
-            case S_IFREG: content.count == node.blocks * SnapshotIndex.hashBytes
-            case S_IFLNK: size == 0 && !content.isEmpty && !content.contains(0)
-            case S_IFDIR, S_IFIFO: size == 0 && content.isEmpty
+            case S_IFREG: node.content.count == node.blocks * SnapshotIndex.hashBytes
+            case S_IFLNK: node.size == 0 && !node.content.isEmpty && !node.content.contains(0)
+            case S_IFDIR, S_IFIFO: node.size == 0 && node.content.isEmpty
             default: false
             }
         guard isSound else { throw .unexpected(field: "type of a file") }
-        for attribute in attributes {
-            guard case .array(let pair) = attribute, pair.count == 2, case .bytes(let name) = pair[0],
-                case .bytes(let value) = pair[1], Node.Attribute.isCopied(name)
-            else { throw .unexpected(field: "attribute") }
-            node.attributes.append(Node.Attribute(name: name, value: value))
+        for item in try fields.array(7) {
+            let pair = try CBORFields(array: item, of: "attribute", count: 2)
+            try pair.require(Node.Attribute.isCopied(pair.bytes(0)))
+            node.attributes.append(try Node.Attribute(name: pair.bytes(0), value: pair.bytes(1)))
         }
-        nodes[id] = node
+        nodes[try fields.unsigned(0)] = node
     }
 
     private mutating func readEntry(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 3, case .bytes(let name) = parts[1],
-            case .unsigned(let id) = parts[2], let node = nodes[id], (1...255).contains(name.count),
+        let fields = try CBORFields(array: item, of: "name")
+        let name = try fields.bytes(1)
+        let id = try fields.unsigned(2)
+        guard let node = nodes[id], (1...255).contains(name.count),
             !name.contains(0), !name.contains(UInt8(ascii: "/")), !name.elementsEqual(".".utf8),
             !name.elementsEqual("..".utf8)
         else { throw .unexpected(field: "name") }
-        if parts[0] == .null, node.isFile || node.type == S_IFDIR {
+        if fields[0] == .null, node.isFile || node.type == S_IFDIR {
             return entries.append(Entry(parent: nil, name: name, node: id))
         }
-        guard case .unsigned(let parent) = parts[0], parent < entries.count,
+        guard let parent = fields[0]?.asUnsigned, parent < entries.count,
             nodes[entries[Int(parent)].node]?.type == S_IFDIR
         else { throw .unexpected(field: "folder") }
         entries.append(Entry(parent: Int(parent), name: name, node: id))

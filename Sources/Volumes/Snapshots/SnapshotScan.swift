@@ -46,13 +46,14 @@ final class SnapshotScan {
         (self.folder, self.volumes) = (folder, volumes)
         let saved = try? FileContent.read(folder + "/stamps", atMost: HostMessage.bytesMaximum)
         unlink(folder + "/stamps")
-        guard let saved, case .array(let parts)? = try? CBOR(canonical: saved),
+        guard let saved, let parts = try? CBOR(canonical: saved).asArray,
             parts.first == SnapshotScan.boot,
             let known = try? SnapshotStore.index(folder + "/index")
         else { return }
         index = known
-        for case .array(let pair) in parts where pair.count == 2 {
-            if case .unsigned(let id) = pair[0], case .unsigned(let stamp) = pair[1] { stamps[id] = stamp }
+        for item in parts {
+            guard let pair = try? CBORFields(array: item, count: 2) else { continue }
+            if let id = pair[0]?.asUnsigned, let stamp = pair[1]?.asUnsigned { stamps[id] = stamp }
         }
     }
 

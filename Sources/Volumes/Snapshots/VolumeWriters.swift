@@ -17,8 +17,7 @@ package struct VolumeWriters: Equatable {
         for name in entries(of: paths.instancesFolder) {
             let folder = "\(paths.instancesFolder)/\(name)"
             guard let record = try? FileContent.read(folder + "/launch", atMost: 4_096),
-                case .array(let parts)? = try? CBOR(canonical: record),
-                case .unsigned(let process)? = parts.first,
+                let process = try? CBORFields(array: CBOR(canonical: record)).unsigned(0),
                 let bytes = try? FileContent.read(
                     "\(folder)/\(MeshPaths.configurationName)", atMost: 16 << 20),
                 let configuration = try? WorkloadConfiguration(canonical: bytes)

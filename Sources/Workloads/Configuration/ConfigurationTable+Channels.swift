@@ -44,17 +44,11 @@ extension ConfigurationKey {
 
 extension WorkloadConfiguration {
     func channels(_ fields: CBORFields, _ key: UInt64, _ name: String) throws(CBORError) -> [ChannelRule] {
-        guard fields[key] != nil else { return [] }
-        var rules: [ChannelRule] = []
-        for text in try fields.texts(key, name) {
-            guard
-                let rule = try? ChannelRule(
-                    parsing: text, namespace: workload.namespace, trustDomain: nil),
-                rule.spelling == text
-            else { throw .unexpected(field: name) }
-            rules.append(rule)
+        guard fields.has(key) else { return [] }
+        return try fields.texts(key, name) { text in
+            let rule = try ChannelRule(parsing: text, namespace: workload.namespace, trustDomain: nil)
+            return rule.spelling == text ? rule : nil
         }
-        return rules
     }
 
     /// What channels can't go with.

@@ -99,16 +99,13 @@ package struct DeviceEdits: Hashable, Sendable {
             $0.flatMap { [$0.source, $0.target] }
         }
         let lists = places + [environment, libraryFolders, groups.map { "\($0)" }, notes, [failure]]
-        return CBOR.array(lists.map { .array($0.map { .text($0) }) }).encoded()
+        return CBOR.array(lists.map { .texts($0) }).encoded()
     }
 
     package init?(canonical bytes: [UInt8]) {
-        guard case .array(let items)? = try? CBOR(canonical: bytes), items.count >= 9 else { return nil }
-        func texts(_ index: Int) -> [String] {
-            guard case .array(let parts) = items[index] else { return [] }
-            return parts.compactMap { if case .text(let text) = $0 { text } else { nil } }
-        }
-        func places(_ index: Int) -> [Place] {
+        guard let fields = try? CBORFields(array: CBOR(canonical: bytes), atLeast: 9) else { return nil }
+        func texts(_ index: UInt64) -> [String] { fields.understood(index, as: \.asText) }
+        func places(_ index: UInt64) -> [Place] {
             let texts = texts(index)
             return stride(from: 1, to: texts.count, by: 2).map { Place(texts[$0 - 1], at: texts[$0]) }
         }

@@ -58,20 +58,18 @@ extension WorkloadConfiguration.Egress {
     }
 
     init(pair item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count == 2, case .text(let host) = parts[0],
-            let port = parts[1].port
-        else { throw .unexpected(field: "egress") }
-        self.init(host: host, port: port)
+        let fields = try CBORFields(array: item, of: "egress", count: 2)
+        try self.init(host: fields.text(0), port: fields.port(1))
     }
 
     /// Puts the other lines where they stood.
     static func insert(_ others: [CBOR], into lines: inout [Self]) throws(CBORError) {
         var next: UInt64 = 0
         for item in others {
-            guard case .array(let parts) = item, parts.count == 2, case .unsigned(let index) = parts[0],
-                case .text(let text) = parts[1], (next...UInt64(lines.count)).contains(index),
-                let line = try? Self(parsing: text), line.spelling == text, line.pair == nil
-            else { throw .unexpected(field: "egress") }
+            let fields = try CBORFields(array: item, of: "egress", count: 2)
+            let index = try fields.unsigned(0, in: next...UInt64(lines.count))
+            let line = try fields.text(1) { try Self(parsing: $0) }
+            try fields.require(fields[1] == .text(line.spelling) && line.pair == nil)
             lines.insert(line, at: Int(index))
             next = index + 1
         }

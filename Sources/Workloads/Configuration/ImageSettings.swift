@@ -245,40 +245,29 @@ extension ImageSettings {
 extension ImageSettings {
     package var item: CBOR {
         let parts: [CBOR] = [
-            .text(name), .array(entrypoint.map { .text($0) }), .array(environment.map { .text($0) }),
-            .text(folder), .array(volumes.map { .text($0.spelling) }), .text(hostName),
-            .array(capabilities.map { .text($0) }), .bool(isReadOnly), .text(stopSignal),
+            .text(name), .texts(entrypoint), .texts(environment),
+            .text(folder), .texts(volumes.map(\.spelling)), .text(hostName),
+            .texts(capabilities), .bool(isReadOnly), .text(stopSignal),
         ]
-        return .array(parts + (devices.isEmpty ? [] : [CBOR.array(devices.map { .text($0.spelling) })]))
+        return .array(parts + (devices.isEmpty ? [] : [CBOR.texts(devices.map(\.spelling))]))
     }
 
     package init(_ item: CBOR) throws(CBORError) {
-        func text(_ item: CBOR) throws(CBORError) -> String {
-            guard case .text(let text) = item else { throw .unexpected(field: "image") }
-            return text
-        }
-        func texts(_ item: CBOR) throws(CBORError) -> [String] {
-            guard case .array(let items) = item else { throw .unexpected(field: "image") }
-            var found: [String] = []
-            for item in items { found.append(try text(item)) }
-            return found
-        }
-        guard case .array(let parts) = item, parts.count >= 9, case .bool(let isReadOnly) = parts[7] else {
-            throw .unexpected(field: "image")
-        }
-        self.init()
-        (name, folder, hostName) = (try text(parts[0]), try text(parts[3]), try text(parts[5]))
-        (entrypoint, environment) = (try texts(parts[1]), try texts(parts[2]))
-        (capabilities, stopSignal) = (try texts(parts[6]), try text(parts[8]))
-        self.isReadOnly = isReadOnly
-        for spelling in try texts(parts[4]) {
-            guard let volume = try? ConfigurationGrammar.volume(spelling) else {
-                throw .unexpected(field: "volumes")
-            }
+        let fields = try CBORFields(array: item, of: "image", atLeast: 9)
+        name = try fields.text(0)
+        entrypoint = try fields.texts(1)
+        environment = try fields.texts(2)
+        folder = try fields.text(3)
+        hostName = try fields.text(5)
+        capabilities = try fields.texts(6)
+        isReadOnly = try fields.bool(7)
+        stopSignal = try fields.text(8)
+        for text in try fields.texts(4) {
+            guard let volume = try? ConfigurationGrammar.volume(text) else { throw fields.refusal("volumes") }
             volumes.append(volume)
         }
-        for spelling in parts.count > 9 ? try texts(parts[9]) : [] {
-            guard let device = try? Device(parsing: spelling) else { throw .unexpected(field: "devices") }
+        for text in fields.has(9) ? try fields.texts(9) : [] {
+            guard let device = try? Device(parsing: text) else { throw fields.refusal("devices") }
             devices.append(device)
         }
     }

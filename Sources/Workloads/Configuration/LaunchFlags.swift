@@ -54,15 +54,14 @@ extension LaunchFlags {
         values.workload = workload
         var names = LaunchFlags.keys.map(\.name).filter(given.contains)
         if givesCommand { names.append(LaunchFlags.command) }
-        return CBOR.array([.bytes(values.encoded()), .array(names.map { .text($0) })]).encoded()
+        return CBOR.array([.bytes(values.encoded()), .texts(names)]).encoded()
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let items) = try CBOR(canonical: bytes), items.count >= 2,
-            case .bytes(let encoded) = items[0], case .array(let names) = items[1]
-        else { throw .unexpected(field: "flags") }
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "flags")
+        let names = try fields.array(1)
         self.init()
-        values = try WorkloadConfiguration(canonical: encoded)
+        values = try WorkloadConfiguration(canonical: fields.bytes(0))
         values.workload = LaunchFlags.empty.workload
         given = Set(LaunchFlags.keys.map(\.name).filter { names.contains(.text($0)) })
         givesCommand = names.contains(.text(LaunchFlags.command))

@@ -206,9 +206,9 @@ extension LauncherMessage {
                 .bool(network.hasIPv6),
             ]).encoded()
         case .workload(let processID):
-            CBOR.array([.unsigned(3), .unsigned(UInt64(UInt32(bitPattern: processID)))]).encoded()
+            CBOR.array([.unsigned(3), .bitPattern(processID)]).encoded()
         case .finish(let status):
-            CBOR.array([.unsigned(4), .unsigned(UInt64(UInt32(bitPattern: status)))]).encoded()
+            CBOR.array([.unsigned(4), .bitPattern(status)]).encoded()
         case .published: CBOR.array([.unsigned(5)]).encoded()
         case .speaks(let version): CBOR.array([.unsigned(6), .unsigned(version)]).encoded()
         case .kept(let name): CBOR.array([.unsigned(7), .text(name)]).encoded()
@@ -216,70 +216,49 @@ extension LauncherMessage {
         case .packets: CBOR.array([.unsigned(105)]).encoded()
         case .leave: CBOR.array([.unsigned(70)]).encoded()
         case .port(let line, let failure):
-            CBOR.array([.unsigned(71), line.item, .unsigned(UInt64(UInt32(bitPattern: failure)))]).encoded()
+            CBOR.array([.unsigned(71), line.item, .bitPattern(failure)]).encoded()
         case .unknown: CBOR.array([.unsigned(0)]).encoded()
         }
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), case .unsigned(let kind)? = parts.first
-        else {
-            throw .unexpected(field: "launcher message")
-        }
-        switch (kind, parts.count) {
-        case (1, 13...): self = .start(try SidecarStart(parts: parts))
-        case (2, 4...):
-            guard case .text(let name) = parts[1], case .bool(let hasTAP) = parts[2],
-                case .bool(let hasIPv6) = parts[3],
-                let datapath = WorkloadConfiguration.Datapath(rawValue: name), datapath != .auto
-            else { throw .unexpected(field: "network") }
-            self = .network(SidecarNetwork(datapath: datapath, hasTAP: hasTAP, hasIPv6: hasIPv6))
-        case (3, 2...):
-            self = .workload(processID: try LauncherMessage.signed(parts[1], "processID"))
-        case (4, 2...):
-            self = .finish(waitStatus: try LauncherMessage.signed(parts[1], "waitStatus"))
-        case (5, _): self = .published
-        case (6, 2...):
-            guard case .unsigned(let version) = parts[1] else { throw .unexpected(field: "version") }
-            self = .speaks(version)
-        case (7, 2...):
-            guard case .text(let name) = parts[1] else { throw .unexpected(field: "name") }
-            self = .kept(name)
-        case (8, _): self = .dials
-        case (105, _): self = .packets
-        case (70, _): self = .leave
-        case (71, 3...):
-            self = .port(try Publication(parts[1]), failure: try LauncherMessage.signed(parts[2], "failure"))
-        case (1...7, _), (71, _): throw .unexpected(field: "launcher message")
+        let (kind, fields) = try CBORFields.message(bytes, of: "launcher message")
+        switch kind {
+        case 1: self = .start(try SidecarStart(fields))
+        case 2:
+            let network = try SidecarNetwork(
+                datapath: fields.choice(0), hasTAP: fields.bool(1), hasIPv6: fields.bool(2))
+            try fields.require(network.datapath != .auto, "network")
+            self = .network(network)
+        case 3: self = .workload(processID: try fields.bitPattern(0, "processID"))
+        case 4: self = .finish(waitStatus: try fields.bitPattern(0, "waitStatus"))
+        case 5: self = .published
+        case 6: self = .speaks(try fields.unsigned(0, "version"))
+        case 7: self = .kept(try fields.text(0, "name"))
+        case 8: self = .dials
+        case 105: self = .packets
+        case 70: self = .leave
+        case 71: self = try .port(Publication(fields.item(0)), failure: fields.bitPattern(1, "failure"))
         default: self = .unknown
         }
-    }
-
-    private static func signed(_ item: CBOR, _ field: String) throws(CBORError) -> Int32 {
-        guard case .unsigned(let value) = item, let bits = UInt32(exactly: value) else {
-            throw .unexpected(field: field)
-        }
-        return Int32(bitPattern: bits)
     }
 }
 
 extension SidecarStart {
-    fileprivate init(parts: [CBOR]) throws(CBORError) {
-        guard case .bytes(let configuration) = parts[1], case .bytes(let id) = parts[2],
-            let instance = InstanceID(id), case .unsigned(let incarnation) = parts[3],
-            case .text(let runtime) = parts[4], case .text(let state) = parts[5],
-            case .text(let config) = parts[6], case .bool(let joins) = parts[9],
-            case .bool(let logs) = parts[10], case .text(let executable) = parts[11]
-        else { throw .unexpected(field: "start") }
-        var digest: [UInt8]?
-        if case .bytes(let bytes) = parts[7] { digest = bytes }
-        var path: String?
-        if case .text(let text) = parts[8] { path = text }
-        self.init(
-            configuration: configuration, instance: instance, incarnation: incarnation,
-            runtimeFolder: runtime, stateFolder: state, configFolder: config, executableDigest: digest,
-            interpreter: parts[12] == .null ? nil : try ScriptInterpreter(parts[12]),
-            configurationPath: path, joins: joins, logsToStandardError: logs, executable: executable)
+    fileprivate init(_ fields: CBORFields) throws(CBORError) {
+        try fields.require(fields.count >= 12)
+        configuration = try fields.bytes(0)
+        instance = try fields.bytes(1, as: InstanceID.init)
+        incarnation = try fields.unsigned(2)
+        runtimeFolder = try fields.text(3)
+        stateFolder = try fields.text(4)
+        configFolder = try fields.text(5)
+        executableDigest = fields[6]?.asBytes
+        configurationPath = fields[7]?.asText
+        joins = try fields.bool(8)
+        logsToStandardError = try fields.bool(9)
+        executable = try fields.text(10)
+        interpreter = try fields.unlessNull(11, as: ScriptInterpreter.init)
     }
 }
 
@@ -313,49 +292,30 @@ extension SidecarMessage {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), case .unsigned(let kind)? = parts.first
-        else {
-            throw .unexpected(field: "sidecar message")
-        }
+        let (kind, fields) = try CBORFields.message(bytes, of: "sidecar message")
         switch kind {
         case 1: self = .ready
-        case 2: self = .failed(try SidecarMessage.text(parts))
+        case 2: self = .failed(try fields.text(0))
         case 3: self = .needsNode
         case 4: self = .startStack
         case 5: self = .endStack
         case 6: self = .startScripts
         case 7: self = .endScripts
-        case 8: self = .refused(try SidecarMessage.text(parts))
-        case 9: self = .speaks(try SidecarMessage.number(parts))
-        case 10: self = .keep(try SidecarMessage.text(parts))
-        case 11: self = .release(try SidecarMessage.text(parts))
-        case 12: self = .goOn(UInt32(truncatingIfNeeded: try SidecarMessage.number(parts)))
+        case 8: self = .refused(try fields.text(0))
+        case 9: self = .speaks(try fields.unsigned(0))
+        case 10: self = .keep(try fields.text(0))
+        case 11: self = .release(try fields.text(0))
+        case 12: self = .goOn(UInt32(truncatingIfNeeded: try fields.unsigned(0)))
         case 105:
-            let number = UInt32(truncatingIfNeeded: try SidecarMessage.number(parts))
-            self = .verdict(number, passes: parts.dropFirst(2).first == .bool(true))
+            self = .verdict(UInt32(truncatingIfNeeded: try fields.unsigned(0)), passes: fields.isTrue(1))
         case 70: self = .left
-        case 71: self = .openPort(try Publication(parts.last ?? .null))
-        case 72:
-            self = .keepPorts(try parts.dropFirst().map { (item) throws(CBORError) in try Publication(item) })
+        case 71: self = .openPort(try Publication(fields.elements.last ?? .null))
+        case 72: self = .keepPorts(try fields.elements.map(Publication.init))
         case 73: self = .clientRefused
         case 130: self = .handsOver
         case 140: self = .startState
         case 141: self = .endState
         default: self = .unknown
         }
-    }
-
-    private static func text(_ parts: [CBOR]) throws(CBORError) -> String {
-        guard parts.count > 1, case .text(let text) = parts[1] else {
-            throw .unexpected(field: "sidecar message")
-        }
-        return text
-    }
-
-    private static func number(_ parts: [CBOR]) throws(CBORError) -> UInt64 {
-        guard parts.count > 1, case .unsigned(let number) = parts[1] else {
-            throw .unexpected(field: "sidecar message")
-        }
-        return number
     }
 }

@@ -81,12 +81,11 @@ extension NetworkSettings {
 
     init(_ item: CBOR?) throws(CBORError) {
         guard let item else { return }
-        guard case .array(let parts) = item, parts.count >= 3, case .text(let text) = parts[0],
-            let addresses = try? Addresses(parsing: text), addresses.spelling == text,
-            case .bool(let discovers) = parts[1], case .array(let ranges) = parts[2]
-        else { throw .unexpected(field: "network") }
-        (self.addresses, self.discovers) = (addresses, discovers)
-        lastPorts = try WorkloadConfiguration.targets(ranges)
+        let fields = try CBORFields(array: item, of: "network")
+        addresses = try fields.text(0, as: Addresses.init(parsing:))
+        try fields.require(fields[0] == .text(addresses.spelling))
+        discovers = try fields.bool(1)
+        lastPorts = try WorkloadConfiguration.targets(fields.array(2))
         guard lastPorts.allSatisfy({ $0.key.port < $0.value }) else { throw .unexpected(field: "serves") }
     }
 }

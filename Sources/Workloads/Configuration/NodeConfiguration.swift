@@ -89,13 +89,13 @@ extension NodeConfiguration {
     package func encoded() -> [UInt8] {
         var fields = CBORFields()
         fields[Key.schema] = .unsigned(NodeConfiguration.schema)
-        fields[Key.listen] = .array(listen.map { .text($0) })
-        fields[Key.advertise] = .array(advertise.map { .text($0) })
-        fields[Key.seeds] = .array(seeds.map { .text($0) })
-        fields[Key.discover] = discover.isEmpty ? nil : .array(discover.map { .text($0) })
-        fields[Key.relay] = relay.isEmpty ? nil : .array(relay.map { .text($0) })
-        fields[Key.bootstrap] = bootstrap.isEmpty ? nil : .array(bootstrap.map { .text($0) })
-        fields[Key.zone] = zone.isEmpty ? nil : .array(zone.map { .text($0) })
+        fields[Key.listen] = .texts(listen)
+        fields[Key.advertise] = .texts(advertise)
+        fields[Key.seeds] = .texts(seeds)
+        fields[Key.discover] = discover.isEmpty ? nil : .texts(discover)
+        fields[Key.relay] = relay.isEmpty ? nil : .texts(relay)
+        fields[Key.bootstrap] = bootstrap.isEmpty ? nil : .texts(bootstrap)
+        fields[Key.zone] = zone.isEmpty ? nil : .texts(zone)
         return fields.item.encoded()
     }
 

@@ -146,7 +146,7 @@ extension PlaceSettings {
         let number: CBOR = if case .number(let number) = count { .unsigned(number) } else { .null }
         let parts: [CBOR] = [
             number, .unsigned(reserve.memory), .unsigned(reserve.processors),
-            .array(conditions.map { .text($0.spelling) }),
+            .texts(conditions.map(\.spelling)),
         ]
         let updates = update != Schedule() || !sites.isEmpty
         let isLonger = range != nil || budget != nil || data != DataSettings() || updates
@@ -161,34 +161,22 @@ extension PlaceSettings {
     }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 4, case .unsigned(let memory) = parts[1],
-            case .unsigned(let processors) = parts[2], case .array(let conditions) = parts[3]
-        else { throw .unexpected(field: "instances") }
-        self.init()
-        switch parts[0] {
-        case .unsigned(let number): count = .number(number)
-        case .null: count = .eachHost
-        default: throw .unexpected(field: "instances")
-        }
-        (reserve.memory, reserve.processors) = (memory, processors)
-        for item in conditions {
-            guard case .text(let text) = item, let condition = try? ConfigurationGrammar.condition(text)
-            else {
-                throw .unexpected(field: "hosts")
-            }
-            self.conditions.append(condition)
-        }
-        guard parts.count >= 7, case .text(let home) = parts[6] else { return }
-        (endsFirst, isExclusive, self.home) = (parts[4] == .bool(true), parts[5] == .bool(true), home)
-        guard parts.count >= 9 else { return }
-        if parts[7] != .null { range = try InstanceRange(parts[7]) }
-        if parts[8] != .null { budget = try InstanceBudget(parts[8]) }
-        if parts.count > 9, parts[9] != .null { data = try DataSettings(parts[9]) }
-        if parts.count > 10, parts[10] != .null { update = try Schedule(parts[10]) }
-        if parts.count > 11, case .bytes(let bytes) = parts[11],
-            case .array(let items) = try CBOR(canonical: bytes)
-        {
-            sites = items.compactMap { Site($0) }
-        }
+        let fields = try CBORFields(array: item, of: "instances", atLeast: 4)
+        count = fields[0] == .null ? .eachHost : .number(try fields.unsigned(0))
+        reserve.memory = try fields.unsigned(1)
+        reserve.processors = try fields.unsigned(2)
+        try fields.require(fields[3]?.asArray != nil)
+        conditions = try fields.texts(3, "hosts", as: ConfigurationGrammar.condition)
+        guard let home = fields[6]?.asText else { return }
+        endsFirst = fields.isTrue(4)
+        isExclusive = fields.isTrue(5)
+        self.home = home
+        guard fields.has(8) else { return }
+        range = try fields.unlessNull(7, as: InstanceRange.init)
+        budget = try fields.unlessNull(8, as: InstanceBudget.init)
+        data = try fields.unlessNull(9, as: DataSettings.init) ?? DataSettings()
+        update = try fields.unlessNull(10, as: Schedule.init) ?? Schedule()
+        guard let bytes = fields[11]?.asBytes else { return }
+        sites = try CBOR(canonical: bytes).asArray?.compactMap(Site.init) ?? []
     }
 }

@@ -201,37 +201,22 @@ extension Publication {
             [
                 address.map { .text($0.description) } ?? .null, .unsigned(UInt64(port.port)),
                 .unsigned(UInt64(port.protocol.rawValue)), .unsigned(UInt64(target)),
-                .array(from.map { .text($0.description) }), .unsigned(UInt64(header.rawValue)),
+                .texts(from.map(\.description)), .unsigned(UInt64(header.rawValue)),
                 .bool(expectsHeader),
             ] + further)
     }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 7, case .unsigned(let port) = parts[1],
-            let port = UInt16(exactly: port), port > 0, case .unsigned(let number) = parts[2],
-            let raw = UInt8(exactly: number), let flowProtocol = FlowProtocol(rawValue: raw),
-            case .unsigned(let target) = parts[3], let target = UInt16(exactly: target), target > 0,
-            case .array(let networks) = parts[4], case .unsigned(let kind) = parts[5],
-            let kind = UInt8(exactly: kind), let header = ProxyHeader(rawValue: kind),
-            case .bool(let expectsHeader) = parts[6]
-        else { throw .unexpected(field: "publish") }
-        var address: IPAddress?
-        if case .text(let text) = parts[0] { address = IPAddress(literal: text) }
-        guard parts[0] == .null || address != nil else { throw .unexpected(field: "publish") }
-        self.init(address: address, port: ServicePort(port, flowProtocol), target: target)
-        for network in networks {
-            guard case .text(let text) = network, let network = try? IPNetwork(parsing: text) else {
-                throw .unexpected(field: "publish")
-            }
-            from.append(network)
-        }
-        self.header = header
-        self.expectsHeader = expectsHeader
-        guard parts.count > 7 else { return }
-        guard parts.count >= 10, case .text(let namespace) = parts[7], case .text(let name) = parts[8],
-            let callee = try? WorkloadName(namespace: namespace, name: name),
-            case .bool(let isForwarded) = parts[9]
-        else { throw .unexpected(field: "publish") }
-        (self.callee, self.isForwarded) = (callee, isForwarded)
+        let fields = try CBORFields(array: item, of: "publish")
+        address = fields[0]?.asText.flatMap { IPAddress(literal: $0) }
+        try fields.require(address != nil || fields[0] == .null)
+        port = try ServicePort(fields.port(1), fields.choice(2))
+        target = try fields.port(3)
+        from = try fields.texts(4, as: IPNetwork.init(parsing:))
+        header = try fields.choice(5)
+        expectsHeader = try fields.bool(6)
+        guard fields.has(7) else { return }
+        callee = try fields.workload(7)
+        isForwarded = try fields.bool(9)
     }
 }

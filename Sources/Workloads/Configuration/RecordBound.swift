@@ -56,12 +56,9 @@ extension RecordBound {
     var item: CBOR { .array([.unsigned(bytes), .unsigned(days)]) }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 2, case .unsigned(let bytes) = parts[0],
-            case .unsigned(let days) = parts[1],
-            (Limits.recordBoundMinimum...Limits.recordBoundMaximum).contains(bytes),
-            (1...Limits.recordDaysMaximum).contains(days)
-        else { throw .unexpected(field: "records-kept") }
-        self.init(bytes: bytes, days: days)
+        let fields = try CBORFields(array: item, of: "records-kept")
+        bytes = try fields.unsigned(0, in: Limits.recordBoundMinimum...Limits.recordBoundMaximum)
+        days = try fields.unsigned(1, in: 1...Limits.recordDaysMaximum)
     }
 }
 

@@ -107,13 +107,10 @@ extension WorkloadConfiguration {
         var found: [ServicePort: UInt16] = [:]
         var last: ServicePort?
         for item in items {
-            guard case .array(let parts) = item, parts.count == 3, let port = parts[0].port,
-                let target = parts[2].port,
-                case .unsigned(let number) = parts[1], let raw = UInt8(exactly: number),
-                let flowProtocol = FlowProtocol(rawValue: raw), port != target
-            else { throw .unexpected(field: "serves") }
-            let served = ServicePort(port, flowProtocol)
-            guard last.map({ $0 < served }) ?? true else { throw .unexpected(field: "serves") }
+            let fields = try CBORFields(array: item, of: "serves", count: 3)
+            let served = try ServicePort(fields.port(0), fields.choice(1))
+            let target = try fields.port(2)
+            try fields.require(served.port != target && last.map { $0 < served } ?? true)
             found[served] = target
             last = served
         }

@@ -243,7 +243,7 @@ extension WorkloadConfiguration {
         fields[Key.name] = .text(workload.name)
         fields[Key.isNamed] = .bool(isNamed)
         fields[Key.version] = .text(version)
-        fields[Key.command] = .array(command.map { .text($0) })
+        fields[Key.command] = .texts(command)
         fields[Key.user] = .text(user.spelling)
         fields[Key.serves] = .array(
             serves.map { .array([.unsigned(UInt64($0.port)), .unsigned(UInt64($0.protocol.rawValue))]) })
@@ -262,9 +262,9 @@ extension WorkloadConfiguration {
         fields[Key.egressRanges] = lines.others
         fields[Key.datapath] = .text(datapath.rawValue)
         fields[Key.consistency] = .text(consistency.rawValue)
-        fields[Key.sockets] = .array(sockets.map { .text($0) })
-        fields[Key.listen] = .array(listen.map { .text($0) })
-        fields[Key.advertise] = .array(advertise.map { .text($0) })
+        fields[Key.sockets] = .texts(sockets)
+        fields[Key.listen] = .texts(listen)
+        fields[Key.advertise] = .texts(advertise)
         if records != .optional { fields[Key.records] = .text(records.rawValue) }
         if recordBound != RecordBound() { fields[Key.recordBound] = recordBound.item }
         fields[Key.telemetry] = telemetry.map { .text($0.description) }
@@ -279,15 +279,15 @@ extension WorkloadConfiguration {
         if restart != .always { fields[Key.restart] = .text(restart.rawValue) }
         if !needs.isEmpty { fields[Key.needs] = .array(needs.map(\.item)) }
         if image != ImageSettings() { fields[Key.image] = image.item }
-        if !names.isEmpty { fields[Key.names] = .array(names.map { .text($0.spelling) }) }
+        if !names.isEmpty { fields[Key.names] = .texts(names.map(\.spelling)) }
         if place != PlaceSettings() { fields[Key.place] = place.item }
         if limits.isSet { fields[Key.limits] = limits.item }
         if !targets.isEmpty { fields[Key.targets] = WorkloadConfiguration.item(of: targets) }
         fields[Key.network] = network.item
         if schedule != Schedule() { fields[Key.schedule] = schedule.item }
         fields[Key.readiness] = readiness.map(\.item)
-        if !publishes.isEmpty { fields[Key.publishes] = .array(publishes.map { .text($0.spelling) }) }
-        if !subscribes.isEmpty { fields[Key.subscribes] = .array(subscribes.map { .text($0.spelling) }) }
+        if !publishes.isEmpty { fields[Key.publishes] = .texts(publishes.map(\.spelling)) }
+        if !subscribes.isEmpty { fields[Key.subscribes] = .texts(subscribes.map(\.spelling)) }
         return fields.item.encoded()
     }
 
@@ -305,44 +305,29 @@ extension WorkloadConfiguration {
         version = try fields.text(Key.version, "version")
         command = try fields.texts(Key.command, "command")
         user = User(spelling: try fields.text(Key.user, "user"))
-        serves = try WorkloadConfiguration.list(try fields.array(Key.serves, "serves"), "serves") {
-            (item) throws(CBORError) in
-            guard case .array(let parts) = item, parts.count == 2,
-                let port = parts[0] == .unsigned(0) ? 0 : parts[0].port,
-                case .unsigned(let number) = parts[1], let raw = UInt8(exactly: number),
-                let flowProtocol = FlowProtocol(rawValue: raw), port > 0 || flowProtocol == .tcp
-            else { throw .unexpected(field: "serves") }
-            return ServicePort(port, flowProtocol)
+        for item in try fields.array(Key.serves, "serves") {
+            let row = try CBORFields(array: item, of: "serves", count: 2)
+            let served = try ServicePort(row.integer(0), row.choice(1))
+            try row.require(served.port > 0 || served.protocol == .tcp)
+            serves.append(served)
         }
-        accepts = try WorkloadConfiguration.list(try fields.array(Key.accepts, "accepts"), "accepts") {
-            (item) throws(CBORError) in
-            guard case .array(let parts) = item, parts.count == 2, case .text(let from) = parts[0],
-                case .array(let ports) = parts[1], ports.allSatisfy({ $0.port != nil }),
-                let pattern = try? IdentityPattern(parsing: from, namespace: "", trustDomain: nil)
-            else { throw .unexpected(field: "accepts") }
-            return Accept(from: pattern, ports: ports.compactMap(\.port))
+        for item in try fields.array(Key.accepts, "accepts") {
+            let row = try CBORFields(array: item, of: "accepts", count: 2)
+            let pattern = try row.text(0) {
+                try IdentityPattern(parsing: $0, namespace: "", trustDomain: nil)
+            }
+            accepts.append(Accept(from: pattern, ports: try row.list(1) { $0.asPort }))
         }
-        calls = try WorkloadConfiguration.list(try fields.array(Key.calls, "calls"), "calls") {
-            (item) throws(CBORError) in
-            guard case .array(let parts) = item, parts.count == 2, case .text(let target) = parts[0],
-                parts[1] == .null || parts[1].port != nil
-            else { throw .unexpected(field: "calls") }
-            let names = target.split(separator: "/").map(String.init)
-            guard names.count == 2 else { throw .unexpected(field: "calls") }
-            return Call(
-                target: try WorkloadConfiguration.name(namespace: names[0], name: names[1]),
-                port: parts[1].port)
+        for item in try fields.array(Key.calls, "calls") {
+            let row = try CBORFields(array: item, of: "calls", count: 2)
+            let names = try row.text(0).split(separator: "/").map(String.init)
+            try row.require(names.count == 2)
+            let target = try WorkloadConfiguration.name(namespace: names[0], name: names[1])
+            calls.append(Call(target: target, port: row[1] == .null ? nil : try row.port(1)))
         }
-        egress = try WorkloadConfiguration.list(try fields.array(Key.egress, "egress"), "egress") {
-            (item) throws(CBORError) in try Egress(pair: item)
-        }
-        guard let datapath = Datapath(rawValue: try fields.text(Key.datapath, "datapath")) else {
-            throw .unexpected(field: "datapath")
-        }
-        self.datapath = datapath
-        guard let consistency = Consistency(rawValue: try fields.text(Key.consistency, "consistency"))
-        else { throw .unexpected(field: "consistency") }
-        self.consistency = consistency
+        egress = try fields.array(Key.egress, "egress").map(Egress.init(pair:))
+        datapath = try fields.choice(Key.datapath, "datapath")
+        consistency = try fields.choice(Key.consistency, "consistency")
         sockets = try fields.texts(Key.sockets, "sockets")
         listen = try fields.texts(Key.listen, "listen")
         advertise = try fields.texts(Key.advertise, "advertise")
@@ -351,13 +336,11 @@ extension WorkloadConfiguration {
 
     /// Keys that canonical forms of earlier versions don't have.
     private mutating func readAdditions(_ fields: CBORFields) throws(CBORError) {
-        if fields[Key.records] != nil {
-            guard let records = RecordKeeping(rawValue: try fields.text(Key.records, "records")),
-                records != .optional
-            else { throw .unexpected(field: "records") }
-            self.records = records
+        if fields.has(Key.records) {
+            records = try fields.choice(Key.records, "records")
+            try fields.require(records != .optional, "records")
         }
-        if fields[Key.telemetry] != nil {
+        if fields.has(Key.telemetry) {
             let text = try fields.text(Key.telemetry, "otlp")
             guard let endpoint = try? TelemetryEndpoint(parsing: text), endpoint.description == text else {
                 throw .unexpected(field: "otlp")
@@ -366,43 +349,22 @@ extension WorkloadConfiguration {
         }
         if let item = fields[Key.state] { state = try State(item) }
         network = try NetworkSettings(fields[Key.network])
-        if fields[Key.egressRanges] != nil {
-            try Egress.insert(try fields.array(Key.egressRanges, "egress"), into: &egress)
-        }
-        if fields[Key.publish] != nil {
-            publish = try WorkloadConfiguration.list(try fields.array(Key.publish, "publish"), "publish") {
-                (item) throws(CBORError) in try Publication(item)
-            }
-        }
+        try Egress.insert(fields.optionalArray(Key.egressRanges, "egress"), into: &egress)
+        publish = try fields.optionalArray(Key.publish, "publish").map(Publication.init)
         if let item = fields[Key.recordBound] { recordBound = try RecordBound(item) }
         if let item = fields[Key.log] { log = try OutputKeeping(item) }
         if let item = fields[Key.health] { health = try HealthCheck(item) }
-        if fields[Key.restart] != nil {
-            guard let restart = WorkloadSpec.Restart(rawValue: try fields.text(Key.restart, "restart")),
-                restart != .always
-            else { throw .unexpected(field: "restart") }
-            self.restart = restart
+        if fields.has(Key.restart) {
+            restart = try fields.choice(Key.restart, "restart")
+            try fields.require(restart != .always, "restart")
         }
-        if fields[Key.programs] != nil {
-            programs = try WorkloadConfiguration.list(try fields.array(Key.programs, "programs"), "programs")
-            {
-                (item) throws(CBORError) in try WorkloadProgram(item)
-            }
-        }
-        if fields[Key.ends] != nil { ends = try fields.text(Key.ends, "ends") }
-        if fields[Key.needs] != nil {
-            needs = try WorkloadConfiguration.list(try fields.array(Key.needs, "needs"), "needs") {
-                (item) throws(CBORError) in try Need(item)
-            }
-        }
+        programs = try fields.optionalArray(Key.programs, "programs").map(WorkloadProgram.init)
+        if fields.has(Key.ends) { ends = try fields.text(Key.ends, "ends") }
+        needs = try fields.optionalArray(Key.needs, "needs").map(Need.init)
         if let item = fields[Key.image] { image = try ImageSettings(item) }
-        if fields[Key.names] != nil {
-            for text in try fields.texts(Key.names, "names") {
-                guard let name = try? ConfigurationGrammar.knownName(text, namespace: workload.namespace)
-                else {
-                    throw .unexpected(field: "names")
-                }
-                names.append(name)
+        if fields.has(Key.names) {
+            names = try fields.texts(Key.names, "names") {
+                try ConfigurationGrammar.knownName($0, namespace: workload.namespace)
             }
         }
         if let item = fields[Key.place] { place = try PlaceSettings(item) }
@@ -411,9 +373,7 @@ extension WorkloadConfiguration {
         if let item = fields[Key.readiness] { readiness = try Readiness(item) }
         publishes = try channels(fields, Key.publishes, "publishes")
         subscribes = try channels(fields, Key.subscribes, "subscribes")
-        if fields[Key.targets] != nil {
-            targets = try WorkloadConfiguration.targets(try fields.array(Key.targets, "serves"))
-        }
+        targets = try WorkloadConfiguration.targets(fields.optionalArray(Key.targets, "serves"))
     }
 
     private static func name(namespace: String, name: String) throws(CBORError) -> WorkloadName {
@@ -421,14 +381,6 @@ extension WorkloadConfiguration {
             throw .unexpected(field: "workload")
         }
         return workload
-    }
-
-    private static func list<T>(
-        _ items: [CBOR], _ field: String, _ read: (CBOR) throws(CBORError) -> T
-    ) throws(CBORError) -> [T] {
-        var values: [T] = []
-        for item in items { values.append(try read(item)) }
-        return values
     }
 }
 
@@ -440,16 +392,12 @@ extension WorkloadConfiguration.State {
     }
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 3, case .text(let fsync) = parts[0],
-            case .text(let conditional) = parts[1], case .unsigned(let memory) = parts[2],
-            let fsync = Fsync(rawValue: fsync), let conditional = Conditional(rawValue: conditional)
-        else { throw .unexpected(field: "state") }
-        (self.fsync, self.conditional, self.memory) = (fsync, conditional, memory)
-        if parts.count > 3 {
-            guard case .unsigned(let replicas) = parts[3], 1...Limits.stateReplicasMaximum ~= replicas else {
-                throw .unexpected(field: "replicas")
-            }
-            self.replicas = replicas
+        let fields = try CBORFields(array: item, of: "state")
+        fsync = try fields.choice(0)
+        conditional = try fields.choice(1)
+        memory = try fields.unsigned(2)
+        if fields.has(3) {
+            replicas = try fields.unsigned(3, "replicas", in: 1...Limits.stateReplicasMaximum)
         }
     }
 }
@@ -472,15 +420,5 @@ extension WorkloadConfiguration.User {
         case "root": self = .root
         default: self = .named(spelling)
         }
-    }
-}
-
-extension CBOR {
-    /// The item as a port number, 1 to 65,535.
-    var port: UInt16? {
-        guard case .unsigned(let value) = self, let port = UInt16(exactly: value), port > 0 else {
-            return nil
-        }
-        return port
     }
 }

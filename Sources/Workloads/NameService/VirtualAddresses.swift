@@ -168,11 +168,10 @@ package struct VirtualAddresses: Sendable {
 
     /// The table that an earlier incarnation of this sidecar wrote.
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), (2...3).contains(parts.count),
-            case .bytes(let id) = parts[0], let domain = TrustDomainID(id), case .array(let rows) = parts[1]
-        else { throw .unexpected(field: "addresses") }
-        self.domain = domain
-        if case .array(let cells)? = rows.first, case .unsigned(let number)? = cells.first {
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "addresses", atMost: 3)
+        domain = try fields.bytes(0, as: TrustDomainID.init)
+        let rows = try fields.array(1)
+        if let number = try? CBORFields(array: rows.first).unsigned(0) {
             range = MeshRange(containing: UInt32(truncatingIfNeeded: number))
         }
         for row in rows {
@@ -183,8 +182,7 @@ package struct VirtualAddresses: Sendable {
             addressOf[workload] = address
             workloadAt[address] = workload
         }
-        guard parts.count > 2, case .array(let versions) = parts[2] else { return }
-        for row in versions {
+        for row in fields[2]?.asArray ?? [] {
             let (address, workload, version) = try read(row)
             guard let version, workloadAt[address] == nil else { throw .unexpected(field: "addresses") }
             take(address, for: VersionName(workload: workload, version: version))
@@ -194,17 +192,13 @@ package struct VirtualAddresses: Sendable {
     private func read(
         _ row: CBOR
     ) throws(CBORError) -> (address: UInt32, workload: WorkloadName, version: VersionPrefix?) {
-        guard case .array(let cells) = row, (3...4).contains(cells.count),
-            case .unsigned(let number) = cells[0],
-            let address = UInt32(exactly: number), case .text(let namespace) = cells[1],
-            case .text(let name) = cells[2],
-            let workload = try? WorkloadName(namespace: namespace, name: name),
-            address &- (range.first + VirtualAddresses.firstOffset) < VirtualAddresses.count
-        else { throw .unexpected(field: "addresses") }
-        guard cells.count > 3 else { return (address, workload, nil) }
-        guard case .text(let text) = cells[3], let version = VersionPrefix(text), version.label == text else {
-            throw .unexpected(field: "addresses")
-        }
+        let fields = try CBORFields(array: row, of: "addresses", atMost: 4)
+        let address: UInt32 = try fields.integer(0)
+        let workload = try fields.workload(1)
+        try fields.require(address &- (range.first + VirtualAddresses.firstOffset) < VirtualAddresses.count)
+        guard fields.has(3) else { return (address, workload, nil) }
+        let version = try fields.text(3) { VersionPrefix($0) }
+        try fields.require(fields[3] == .text(version.label))
         return (address, workload, version)
     }
 }

@@ -68,12 +68,9 @@ extension OutputKeeping {
     var item: CBOR { .array([.unsigned(bytes), .unsigned(files)]) }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 2, case .unsigned(let bytes) = parts[0],
-            case .unsigned(let files) = parts[1],
-            (Limits.outputBytesMinimum...Limits.outputBytesMaximum).contains(bytes),
-            (1...Limits.outputFilesMaximum).contains(files)
-        else { throw .unexpected(field: "log") }
-        self.init(bytes: bytes, files: files)
+        let fields = try CBORFields(array: item, of: "log")
+        bytes = try fields.unsigned(0, in: Limits.outputBytesMinimum...Limits.outputBytesMaximum)
+        files = try fields.unsigned(1, in: 1...Limits.outputFilesMaximum)
     }
 }
 

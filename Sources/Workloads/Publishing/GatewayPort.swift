@@ -16,14 +16,10 @@ package struct GatewayPort: Hashable, Sendable {
 
     /// Without those that this release can't read.
     package static func list(_ item: CBOR) -> [GatewayPort] {
-        guard case .array(let items) = item else { return [] }
-        return items.compactMap { item in
-            guard case .array(let parts) = item, parts.count >= 2, let line = try? Publication(parts[0])
-            else {
-                return nil
-            }
-            guard case .unsigned(let code) = parts[1] else { return GatewayPort(line, result: nil) }
-            return GatewayPort(line, result: Int32(clamping: code))
+        (item.asArray ?? []).compactMap { item in
+            guard let row = try? CBORFields(array: item, atLeast: 2) else { return nil }
+            let result = row[1]?.asUnsigned.map { Int32(clamping: $0) }
+            return try? GatewayPort(Publication(row.item(0)), result: result)
         }
     }
 }

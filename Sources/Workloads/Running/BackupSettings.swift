@@ -95,15 +95,13 @@ package struct BackupSettings: Hashable, Sendable {
 
     /// Keys of later versions are passed over.
     init?(_ item: CBOR) {
-        guard case .array(let texts) = item else { return nil }
+        guard let items = item.asArray else { return nil }
         var settings: BackupSettings?
-        for case .text(let text) in texts { try? BackupSettings.read(text, into: &settings) }
+        for text in items.compactMap(\.asText) { try? BackupSettings.read(text, into: &settings) }
         guard let settings else { return nil }
         self = settings
         // It names files.
-        if case .array(let parts)? = texts.last, case .text(let id)? = parts.first, id.utf8.count <= 64,
-            id.allSatisfy(\.isHexDigit)
-        {
+        if let id = try? CBORFields(array: items.last).text(0, maximum: 64), id.allSatisfy(\.isHexDigit) {
             keyID = id
         }
     }

@@ -20,21 +20,14 @@ package struct CarriedFile: Hashable, Sendable {
     }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let fields) = item, fields.count >= 5, case .text(let name) = fields[0],
-            case .bytes(let content) = fields[1]
-        else { throw .unexpected(field: "carried file") }
+        let fields = try CBORFields(array: item, of: "carried file")
+        try self.init(
+            name: fields.text(0), mode: fields.integer(2), user: fields.integer(3), group: fields.integer(4),
+            content: fields.bytes(1))
         // It becomes a path below its namespace's folder.
         let parts = name.split(separator: "/", omittingEmptySubsequences: false)
         guard (1...512).contains(name.utf8.count), !name.utf8.contains(0),
             parts.allSatisfy({ (1...255).contains($0.utf8.count) && $0 != "." && $0 != ".." })
         else { throw .unexpected(field: "name of a carried file") }
-        var numbers: [UInt32] = []
-        for part in fields[2..<5] {
-            guard case .unsigned(let value) = part, let number = UInt32(exactly: value) else {
-                throw .unexpected(field: "carried file")
-            }
-            numbers.append(number)
-        }
-        self.init(name: name, mode: numbers[0], user: numbers[1], group: numbers[2], content: content)
     }
 }

@@ -34,12 +34,13 @@ package struct DataSettings: Hashable, Sendable {
     }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 2, case .unsigned(let copies) = parts[0],
-            case .unsigned(let epoch) = parts[1], copies > 0
-        else { throw .unexpected(field: "copies") }
-        (self.copies, self.epoch) = (copies, epoch)
-        if parts.count > 2 { backup = BackupSettings(parts[2]) }
-        if parts.count > 4 { (takesOver, leaseOrigin) = (parts[3] == .bool(true), LeaseOrigin(parts[4])) }
+        let fields = try CBORFields(array: item, of: "copies")
+        copies = try fields.unsigned(0, in: 1...UInt64.max)
+        epoch = try fields.unsigned(1)
+        backup = fields[2].flatMap(BackupSettings.init)
+        guard let origin = fields[4] else { return }
+        takesOver = fields.isTrue(3)
+        leaseOrigin = try? LeaseOrigin(origin)
     }
 }
 
@@ -54,11 +55,9 @@ package struct LeaseOrigin: Hashable, Sendable {
 
     package var item: CBOR { .array([.text(host), .unsigned(time)]) }
 
-    package init?(_ item: CBOR) {
-        guard case .array(let parts) = item, parts.count >= 2, case .text(let host) = parts[0],
-            case .unsigned(let time) = parts[1]
-        else { return nil }
-        self.init(host: host, time: time)
+    package init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "lease")
+        try self.init(host: fields.text(0), time: fields.unsigned(1))
     }
 }
 

@@ -223,7 +223,7 @@ extension HealthCheck {
     package var item: CBOR {
         let tested: CBOR =
             switch test {
-            case .command(let words): .array(words.map { .text($0) })
+            case .command(let words): .texts(words)
             case .probe(let probe): probe.item
             }
         let spans = [interval, timeout, startPeriod, startInterval].map { CBOR.unsigned($0.milliseconds) }
@@ -232,29 +232,17 @@ extension HealthCheck {
     }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 7, case .unsigned(let count) = parts[1],
-            let retries = UInt32(exactly: count), case .bool(let restarts) = parts[2]
-        else { throw .unexpected(field: "health") }
-        if case .array(let items) = parts[0] {
-            let words = items.compactMap { item -> String? in
-                if case .text(let word) = item { word } else { nil }
-            }
-            guard words.count == items.count, !words.isEmpty else { throw .unexpected(field: "health") }
-            self.init(test: .command(words))
-        } else {
-            self.init(test: .probe(try ServiceProbe(parts[0])))
-        }
-        let spans = parts[3..<7].compactMap { part -> MonotonicTime.Span? in
-            guard case .unsigned(let value) = part, value <= Limits.healthSpanMaximum.milliseconds else {
-                return nil
-            }
-            return .milliseconds(value)
-        }
-        guard spans.count == 4 else { throw .unexpected(field: "health") }
-        (self.retries, self.restarts) = (retries, restarts)
-        if parts.count > 7, case .text(let name) = parts[7] { program = name }
-        (interval, timeout, startPeriod, startInterval) = (spans[0], spans[1], spans[2], spans[3])
-        guard contradiction == nil else { throw .unexpected(field: "health") }
+        let fields = try CBORFields(array: item, of: "health", atLeast: 7)
+        retries = try fields.integer(1)
+        restarts = try fields.bool(2)
+        test =
+            try fields[0]?.asArray == nil ? .probe(ServiceProbe(fields.item(0))) : .command(fields.texts(0))
+        interval = try fields.duration(3, maximum: Limits.healthSpanMaximum)
+        timeout = try fields.duration(4, maximum: Limits.healthSpanMaximum)
+        startPeriod = try fields.duration(5, maximum: Limits.healthSpanMaximum)
+        startInterval = try fields.duration(6, maximum: Limits.healthSpanMaximum)
+        program = fields[7]?.asText
+        try fields.require(test != .command([]) && contradiction == nil)
     }
 }
 
@@ -264,14 +252,12 @@ extension ServiceProbe {
     }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .map(let pairs) = item, pairs.count == 1, case .unsigned(let number) = pairs[0].key,
-            let port = UInt16(exactly: number), port > 0
-        else { throw .unexpected(field: "probe") }
-        switch pairs[0].value {
-        case .null: self.init(port: port, path: nil)
-        case .text(let path) where path.hasPrefix("/"): self.init(port: port, path: path)
-        default: throw .unexpected(field: "probe")
+        let fields = try CBORFields(item, of: "probe")
+        guard fields.count == 1, let pair = fields.pairs.first, let port = pair.key.asPort else {
+            throw fields.refusal()
         }
+        self.init(port: port, path: pair.value.asText)
+        try fields.require(pair.value == .null || path?.hasPrefix("/") == true)
     }
 }
 

@@ -90,11 +90,9 @@ extension InstanceBudget {
     package var item: CBOR { .array([.text(spelling), .bool(isMissing), .text(group)]) }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 3, case .text(let text) = parts[0],
-            let amount = try? InstanceBudget.amount(text), case .bool(let isMissing) = parts[1],
-            case .text(let group) = parts[2]
-        else { throw .unexpected(field: "available") }
-        self.init(amount)
-        (self.isMissing, self.group) = (isMissing, group)
+        let fields = try CBORFields(array: item, of: "available")
+        amount = try fields.text(0) { try InstanceBudget.amount($0) }
+        isMissing = try fields.bool(1)
+        group = try fields.text(2)
     }
 }

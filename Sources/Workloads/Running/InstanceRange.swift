@@ -165,26 +165,21 @@ extension InstanceRange {
     }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 6, case .unsigned(let least) = parts[0],
-            case .unsigned(let most) = parts[1], 1 <= least, least <= most, most <= Limits.instancesMaximum
-        else { throw .unexpected(field: "range of instances") }
-        self.init()
-        (self.least, self.most) = (least, most)
-        func amount(_ item: CBOR) throws(CBORError) -> Amount? {
-            if item == .null { return nil }
-            guard case .array(let parts) = item, parts.count >= 2, case .bool(let isShare) = parts[0],
-                case .unsigned(let number) = parts[1], number > 0, number <= 1 << 60
-            else { throw .unexpected(field: "use of instances") }
-            return isShare ? .share(number) : .each(number)
+        let fields = try CBORFields(array: item, of: "range of instances", atLeast: 6)
+        func amount(_ item: CBOR) throws(CBORError) -> Amount {
+            let parts = try CBORFields(array: item, of: "use of instances")
+            let number = try parts.unsigned(1, in: 1...1 << 60)
+            return try parts.bool(0) ? .share(number) : .each(number)
         }
-        func span(_ item: CBOR) throws(CBORError) -> MonotonicTime.Span? {
-            if item == .null { return nil }
-            guard case .unsigned(let number) = item, number <= Limits.scaleSpanMaximum.milliseconds else {
-                throw .unexpected(field: "timeout of instances")
-            }
-            return .milliseconds(number)
+        func delay(_ key: UInt64) throws(CBORError) -> MonotonicTime.Span? {
+            if fields[key] == .null { return nil }
+            return try fields.duration(key, "timeout of instances", maximum: Limits.scaleSpanMaximum)
         }
-        (processor, memory) = (try amount(parts[2]), try amount(parts[3]))
-        (upAfter, downAfter) = (try span(parts[4]), try span(parts[5]))
+        least = try fields.unsigned(0, in: 1...Limits.instancesMaximum)
+        most = try fields.unsigned(1, in: least...Limits.instancesMaximum)
+        processor = try fields.unlessNull(2, as: amount)
+        memory = try fields.unlessNull(3, as: amount)
+        upAfter = try delay(4)
+        downAfter = try delay(5)
     }
 }

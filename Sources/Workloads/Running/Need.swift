@@ -104,11 +104,7 @@ extension Need {
     }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count == 3, case .text(let namespace) = parts[0],
-            case .text(let name) = parts[1], case .text(let condition) = parts[2],
-            let workload = try? WorkloadName(namespace: namespace, name: name),
-            let condition = Condition(rawValue: condition)
-        else { throw .unexpected(field: "needs") }
-        self.init(workload: workload, condition: condition)
+        let fields = try CBORFields(array: item, of: "needs", count: 3)
+        try self.init(workload: fields.workload(0), condition: fields.choice(2))
     }
 }

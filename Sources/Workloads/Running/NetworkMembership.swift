@@ -24,20 +24,14 @@ package struct NetworkMembership: Hashable, Sendable {
 
     var item: CBOR {
         .array([
-            .text(network), .bool(isNamed), .array(aliases.map { .text($0) }), .bool(calls), .bool(accepts),
+            .text(network), .bool(isNamed), .texts(aliases), .bool(calls), .bool(accepts),
         ])
     }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 5, case .text(let network) = parts[0],
-            case .bool(let isNamed) = parts[1], case .array(let names) = parts[2],
-            case .bool(let calls) = parts[3], case .bool(let accepts) = parts[4]
-        else { throw .unexpected(field: "networks") }
-        self.init(network: network, isNamed: isNamed, aliases: [])
-        (self.calls, self.accepts) = (calls, accepts)
-        for name in names {
-            guard case .text(let alias) = name else { throw .unexpected(field: "networks") }
-            aliases.append(alias)
-        }
+        let fields = try CBORFields(array: item, of: "networks")
+        try self.init(network: fields.text(0), isNamed: fields.bool(1), aliases: fields.texts(2))
+        calls = try fields.bool(3)
+        accepts = try fields.bool(4)
     }
 }

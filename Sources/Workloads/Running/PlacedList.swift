@@ -36,21 +36,16 @@ package struct PlacedList: Hashable, Sendable {
 extension PlacedList {
     var item: CBOR {
         .array([
-            .array(works.map(\.item)), .bool(isHeard), .array(formerHosts.map { .bytes($0) }), .text(host),
+            .array(works.map(\.item)), .bool(isHeard), .byteStrings(formerHosts), .text(host),
         ])
     }
 
     init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 4, case .array(let works) = parts[0],
-            case .bool(let isHeard) = parts[1], case .array(let hosts) = parts[2],
-            case .text(let own) = parts[3]
-        else { throw .unexpected(field: "placed workloads") }
-        for work in works { self.works.append(try Work(work)) }
-        (self.isHeard, host) = (isHeard, own)
-        for host in hosts {
-            guard case .bytes(let hostStatus) = host else { throw .unexpected(field: "host") }
-            formerHosts.append(hostStatus)
-        }
+        let fields = try CBORFields(array: item, of: "placed workloads")
+        works = try fields.array(0).map(Work.init)
+        isHeard = try fields.bool(1)
+        formerHosts = try fields.byteStrings(2)
+        host = try fields.text(3)
     }
 }
 
@@ -58,24 +53,18 @@ extension PlacedList.Work {
     fileprivate var item: CBOR {
         .array([
             .text(workload.namespace), .text(workload.name), .text(source), .unsigned(version),
-            .array(volumes.map { .text($0) }), place.item, .array(needs.map(\.item)),
+            .texts(volumes), place.item, .array(needs.map(\.item)),
         ])
     }
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 7, case .text(let namespace) = parts[0],
-            case .text(let name) = parts[1], case .text(let source) = parts[2],
-            case .unsigned(let version) = parts[3], case .array(let volumes) = parts[4],
-            case .array(let needs) = parts[6],
-            let workload = try? WorkloadName(namespace: namespace, name: name)
-        else { throw .unexpected(field: "placed workload") }
-        self.init(workload)
-        (self.source, self.version, place) = (source, version, try PlaceSettings(parts[5]))
-        for need in needs { self.needs.append(try Need(need)) }
-        for volume in volumes {
-            guard case .text(let name) = volume else { throw .unexpected(field: "volume") }
-            self.volumes.append(name)
-        }
+        let fields = try CBORFields(array: item, of: "placed workload")
+        workload = try fields.workload(0)
+        source = try fields.text(2)
+        version = try fields.unsigned(3)
+        volumes = try fields.texts(4)
+        place = try PlaceSettings(fields.item(5))
+        needs = try fields.array(6).map(Need.init)
     }
 }
 

@@ -119,13 +119,10 @@ extension PlacementOrder {
     package func signed(by key: SigningKeyPair, certificate: Certificate) -> [UInt8] {
         var fields = VersionedFields()
         fields.known[Key.domain] = domain.map { .bytes($0.bytes) }
-        fields.known[Key.issuedAt] = .unsigned(UInt64(clamping: issuedAt.milliseconds))
+        fields.known[Key.issuedAt] = issuedAt.item
         fields.known[Key.subject] = subject.item
-        fields.known[Key.origin] = origin.map { origin in
-            let pairs = origin.predecessors.map {
-                CBOR.Pair(.text($0), .unsigned(UInt64(clamping: $1.milliseconds)))
-            }
-            return .array([.text(origin.host), .map(pairs)])
+        fields.known[Key.origin] = origin.map {
+            .array([.text($0.host), .members($0.predecessors, as: \.item)])
         }
         if isPause { fields.known[Key.isPause] = .bool(true) }
         let signed = SignedBytes(body: fields.encoded(), context: .placementOrder, signedBy: key)
@@ -145,20 +142,17 @@ extension PlacementOrder {
 
     /// As an order for one host is sent and stored.
     package func unsigned() -> [UInt8] {
-        CBOR.array([.unsigned(UInt64(clamping: issuedAt.milliseconds)), subject.item]).encoded()
+        CBOR.array([issuedAt.item, subject.item]).encoded()
     }
 
     package init(unsigned bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), parts.count >= 2,
-            case .unsigned(let time) = parts[0], time <= Limits.wallTimeMaximum
-        else { throw .unexpected(field: "order") }
-        self.init(domain: nil, issuedAt: WallTime(milliseconds: Int64(time)), subject: try Subject(parts[1]))
+        let fields = try CBORFields(array: CBOR(canonical: bytes), of: "order")
+        try self.init(domain: nil, issuedAt: fields.wallTime(0), subject: Subject(fields.item(1)))
     }
 
     /// An order of either scope that this host's runner has accepted, and so verified.
     package init?(accepted bytes: [UInt8]) {
-        guard case .array(let parts)? = try? CBOR(canonical: bytes), case .bytes(let first)? = parts.first
-        else {
+        guard let first = try? CBORFields(array: CBOR(canonical: bytes)).bytes(0) else {
             try? self.init(unsigned: bytes)
             return
         }
@@ -168,10 +162,7 @@ extension PlacementOrder {
 
     /// The one beside an order: whose key has signed it, and by which root.
     package static func certificate(of bytes: [UInt8]) -> Certificate? {
-        guard case .array(let parts)? = try? CBOR(canonical: bytes), (2...3).contains(parts.count),
-            case .bytes(let certificate) = parts[1]
-        else { return nil }
-        return try? Certificate(canonical: certificate)
+        try? Certificate(canonical: CBORFields(array: CBOR(canonical: bytes), atMost: 3).bytes(1))
     }
 
     /// What it says, where the domain stands by it.
@@ -183,12 +174,11 @@ extension PlacementOrder {
         let signed: SignedBytes
         let certificateBytes: [UInt8]
         do throws(CBORError) {
-            guard case .array(let parts) = try CBOR(canonical: bytes), (2...3).contains(parts.count),
-                case .bytes(let first) = parts[0], case .bytes(let second) = parts[1]
-            else { throw .unexpected(field: "placement order") }
-            (signed, certificateBytes) = (try SignedBytes(canonical: first), second)
+            let fields = try CBORFields(array: CBOR(canonical: bytes), of: "placement order", atMost: 3)
+            signed = try SignedBytes(canonical: fields.bytes(0))
+            certificateBytes = try fields.bytes(1)
             try self.init(body: signed.body)
-            guard parts.count == 2 || spec?.isOutline == true else { throw .unexpected(field: "seal") }
+            try fields.require(fields.count == 2 || spec?.isOutline == true, "seal")
         } catch { throw .malformed }
         guard let certificate = try? Certificate(canonical: certificateBytes) else { throw .malformed }
         guard domain == bundle.id, certificate.trustDomain == bundle.trustDomain else { throw .otherDomain }
@@ -222,24 +212,16 @@ extension PlacementOrder {
             )
             .known
         } catch { throw .unexpected(field: "placement order") }
-        let milliseconds = try fields.unsigned(Key.issuedAt, "issued at")
-        guard let domain = TrustDomainID(try fields.bytes(Key.domain, "domain", count: 32)),
-            milliseconds <= Limits.wallTimeMaximum
-        else { throw .unexpected(field: "domain") }
-        self.init(
-            domain: domain, issuedAt: WallTime(milliseconds: Int64(milliseconds)),
-            subject: try Subject(fields[Key.subject] ?? .null))
-        isPause = fields[Key.isPause] == .bool(true)
-        guard case .array(let parts)? = fields[Key.origin], parts.count >= 2, case .text(let host) = parts[0],
-            case .map(let pairs) = parts[1]
+        let domain = try fields.bytes(Key.domain, "domain", as: TrustDomainID.init)
+        try self.init(
+            domain: domain, issuedAt: fields.wallTime(Key.issuedAt, "issued at"),
+            subject: Subject(fields.item(Key.subject, "subject")))
+        isPause = fields.isTrue(Key.isPause)
+        guard let parts = try? CBORFields(array: fields[Key.origin]), let host = parts[0]?.asText,
+            parts[1]?.asMembers != nil
         else { return }
         origin = Origin(host: host, after: nil)
-        for pair in pairs {
-            guard case .text(let host) = pair.key, case .unsigned(let time) = pair.value,
-                time <= Limits.wallTimeMaximum
-            else { throw .unexpected(field: "predecessors") }
-            origin?.predecessors[host] = WallTime(milliseconds: Int64(time))
-        }
+        origin?.predecessors = try parts.members(1, "predecessors", as: \.asWallTime)
     }
 }
 
@@ -255,30 +237,22 @@ extension PlacementOrder.Subject {
         case .host(let name, let duty, let labels):
             .array([
                 .unsigned(3), .text(name), .text(duty),
-                .map(labels.map { CBOR.Pair(.text($0.key), .text($0.value)) }),
+                .members(labels, as: CBOR.text),
             ])
         }
     }
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item else { throw .unexpected(field: "subject") }
-        switch (parts.first, parts.count) {
-        case (.unsigned(1), 4), (.unsigned(4), 4):
-            guard case .bytes(let bytes) = parts[1], let spec = try? WorkloadSpec(canonical: bytes),
-                case .bool(let isStopped) = parts[2], case .unsigned(let turn) = parts[3]
-            else { throw .unexpected(field: "wish") }
-            self = .run(spec, isStopped: isStopped, turn: turn)
-        case (.unsigned(2), 3):
-            guard case .text(let namespace) = parts[1], case .text(let name) = parts[2],
-                let workload = try? WorkloadName(namespace: namespace, name: name)
-            else { throw .unexpected(field: "name") }
-            self = .remove(workload)
-        case (.unsigned(3), 4):
-            guard case .text(let name) = parts[1], case .text(let duty) = parts[2] else {
-                throw .unexpected(field: "host")
-            }
-            self = .host(name, duty: duty, labels: try CertificateContents.labels(parts[3]))
-        default: throw .unexpected(field: "subject")
+        let (kind, fields) = try CBORFields.message(item, of: "subject")
+        switch (kind, fields.count) {
+        case (1, 3), (4, 3):
+            let spec = try fields.bytes(0, "wish", as: WorkloadSpec.init(canonical:))
+            self = try .run(spec, isStopped: fields.bool(1), turn: fields.unsigned(2))
+        case (2, 2): self = .remove(try fields.workload(0, "name"))
+        case (3, 3):
+            let labels = try fields.members(2, "labels", as: \.asText)
+            self = try .host(fields.text(0, "host"), duty: fields.text(1, "host"), labels: labels)
+        default: throw fields.refusal()
         }
     }
 }

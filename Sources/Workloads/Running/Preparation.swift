@@ -73,40 +73,28 @@ extension Preparation {
         let fields = try CBORFields(item, of: "preparation")
         user = try fields.text(0, "user")
         for item in try fields.array(1, "folders") {
-            guard case .array(let parts) = item, parts.count == 2, case .text(let path) = parts[0],
-                case .unsigned(let mode) = parts[1], let mode = UInt32(exactly: mode)
-            else { throw .unexpected(field: "folder") }
-            folders.append(Folder(path: path, mode: mode))
+            let row = try CBORFields(array: item, of: "folder", count: 2)
+            folders.append(try Folder(path: row.text(0), mode: row.integer(1)))
         }
-        for item in try fields.array(2, "steps") { steps.append(try Step(item)) }
-        if fields[6] != nil {
-            for item in try fields.array(6, "later steps") { laterSteps.append(try Step(item)) }
-        }
+        steps = try fields.array(2, "steps").map(Step.init)
+        laterSteps = try fields.optionalArray(6, "later steps").map(Step.init)
         for item in try fields.array(3, "limits") {
-            guard case .array(let parts) = item, parts.count == 3, case .unsigned(let number) = parts[0],
-                case .unsigned(let soft) = parts[1], case .unsigned(let hard) = parts[2],
-                let resource = UInt32(exactly: number)
-            else { throw .unexpected(field: "limit") }
-            limits.append(Limit(resource: resource, soft: soft, hard: hard))
+            let row = try CBORFields(array: item, of: "limit", count: 3)
+            limits.append(try Limit(resource: row.integer(0), soft: row.unsigned(1), hard: row.unsigned(2)))
         }
-        if fields[4] != nil { umask = try fields.integer(4, "umask", as: UInt32.self) }
+        if fields.has(4) { umask = try fields.integer(4, "umask", as: UInt32.self) }
         nice = Int8(bitPattern: try fields.integer(5, "nice", as: UInt8.self))
     }
 }
 
 extension Preparation.Step {
     fileprivate var item: CBOR {
-        .array([.array(words.map { .text($0) }), .bool(mayFail), .bool(isPrivileged)])
+        .array([.texts(words), .bool(mayFail), .bool(isPrivileged)])
     }
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count == 3, case .array(let words) = parts[0],
-            case .bool(let mayFail) = parts[1], case .bool(let isPrivileged) = parts[2]
-        else { throw .unexpected(field: "step") }
-        let texts = words.compactMap { word -> String? in
-            if case .text(let text) = word { text } else { nil }
-        }
-        guard texts.count == words.count, !texts.isEmpty else { throw .unexpected(field: "step") }
-        self.init(words: texts, mayFail: mayFail, isPrivileged: isPrivileged)
+        let fields = try CBORFields(array: item, of: "step", count: 3)
+        try self.init(words: fields.texts(0), mayFail: fields.bool(1), isPrivileged: fields.bool(2))
+        try fields.require(!words.isEmpty)
     }
 }

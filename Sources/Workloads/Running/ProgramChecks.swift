@@ -31,12 +31,10 @@ package struct ProgramChecks: Hashable, Sendable {
     }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 3, case .text(let program) = parts[0] else {
-            throw .unexpected(field: "checks of a program")
-        }
-        self.init(
-            program: program, health: parts[1] == .null ? nil : try HealthCheck(parts[1]),
-            readiness: parts[2] == .null ? nil : try HealthCheck(parts[2]))
+        let fields = try CBORFields(array: item, of: "checks of a program", atLeast: 3)
+        program = try fields.text(0)
+        health = try fields.unlessNull(1, as: HealthCheck.init)
+        readiness = try fields.unlessNull(2, as: HealthCheck.init)
     }
 }
 

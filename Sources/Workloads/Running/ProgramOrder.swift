@@ -70,14 +70,14 @@ extension ProgramOrder {
 
     package func encoded() -> [UInt8] {
         var fields = VersionedFields()
-        fields.known[Key.words] = .array(words.map { .bytes($0) })
-        if !environment.isEmpty { fields.known[Key.environment] = .array(environment.map { .bytes($0) }) }
+        fields.known[Key.words] = .byteStrings(words)
+        if !environment.isEmpty { fields.known[Key.environment] = .byteStrings(environment) }
         fields.known[Key.folder] = folder.map { .bytes($0) }
         if hasTerminal { fields.known[Key.hasTerminal] = .bool(true) }
         fields.known[Key.probe] = probe.map(\.item)
         fields.known[Key.program] = program.map { .text($0) }
         fields.known[Key.run] = run.map { .text($0) }
-        fields.known[Key.stopSignal] = stopSignal.map { .unsigned(UInt64(UInt32(bitPattern: $0))) }
+        fields.known[Key.stopSignal] = stopSignal.map { .bitPattern($0) }
         return fields.encoded()
     }
 
@@ -87,18 +87,16 @@ extension ProgramOrder {
         ).known
         do throws(CBORError) {
             self.init(words: try fields.byteStrings(Key.words, "words"))
-            if fields[Key.environment] != nil {
+            if fields.has(Key.environment) {
                 environment = try fields.byteStrings(Key.environment, "environment")
             }
-            if fields[Key.folder] != nil { folder = try fields.bytes(Key.folder, "folder") }
-            if fields[Key.hasTerminal] != nil { hasTerminal = try fields.bool(Key.hasTerminal, "terminal") }
+            if fields.has(Key.folder) { folder = try fields.bytes(Key.folder, "folder") }
+            if fields.has(Key.hasTerminal) { hasTerminal = try fields.bool(Key.hasTerminal, "terminal") }
             if let item = fields[Key.probe] { probe = try ServiceProbe(item) }
-            if fields[Key.program] != nil { program = try fields.text(Key.program, "program") }
-            if fields[Key.run] != nil { run = try fields.text(Key.run, "run") }
-            if fields[Key.stopSignal] != nil {
-                let number = try fields.integer(Key.stopSignal, "stop signal", as: UInt32.self)
-                guard (1...64).contains(number) else { throw .unexpected(field: "stop signal") }
-                stopSignal = Int32(number)
+            if fields.has(Key.program) { program = try fields.text(Key.program, "program") }
+            if fields.has(Key.run) { run = try fields.text(Key.run, "run") }
+            if fields.has(Key.stopSignal) {
+                stopSignal = Int32(try fields.unsigned(Key.stopSignal, "stop signal", in: 1...64))
             }
             guard words.first?.isEmpty == false else { throw .unexpected(field: "words") }
             // A zero would end a string before its end.
@@ -114,25 +112,20 @@ extension ProgramRequest {
         switch self {
         case .begin: CBOR.array([.unsigned(1)]).encoded()
         case .signal(let number, let toGroup):
-            CBOR.array([.unsigned(2), .unsigned(UInt64(UInt32(bitPattern: number))), .bool(toGroup)])
+            CBOR.array([.unsigned(2), .bitPattern(number), .bool(toGroup)])
                 .encoded()
         case .follow(let program): CBOR.array([.unsigned(3), .text(program)]).encoded()
         }
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes) else { throw .unexpected(field: "request") }
-        switch (parts.first, parts.count) {
-        case (.unsigned(1), 1): self = .begin
-        case (.unsigned(2), 3):
-            guard case .unsigned(let number) = parts[1], (1...64).contains(number),
-                case .bool(let toGroup) = parts[2]
-            else { throw .unexpected(field: "signal") }
-            self = .signal(Int32(number), toGroup: toGroup)
-        case (.unsigned(3), 2):
-            guard case .text(let program) = parts[1] else { throw .unexpected(field: "program") }
-            self = .follow(program)
-        default: throw .unexpected(field: "request")
+        let (kind, fields) = try CBORFields.message(bytes, of: "request")
+        switch (kind, fields.count) {
+        case (1, 0): self = .begin
+        case (2, 2):
+            self = try .signal(Int32(fields.unsigned(0, "signal", in: 1...64)), toGroup: fields.bool(1))
+        case (3, 1): self = .follow(try fields.text(0, "program"))
+        default: throw fields.refusal()
         }
     }
 }
@@ -142,25 +135,20 @@ extension ProgramReport {
         switch self {
         case .notStarted(let what, let fix, let code):
             CBOR.array([
-                .unsigned(1), .text(what), .text(fix), .unsigned(UInt64(UInt32(bitPattern: code))),
+                .unsigned(1), .text(what), .text(fix), .bitPattern(code),
             ]).encoded()
         case .ended(let status):
-            CBOR.array([.unsigned(2), .unsigned(UInt64(UInt32(bitPattern: status)))]).encoded()
+            CBOR.array([.unsigned(2), .bitPattern(status)]).encoded()
         }
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), parts.count > 1,
-            case .unsigned(let last)? = parts.last, let number = UInt32(exactly: last)
-        else { throw .unexpected(field: "report") }
-        switch (parts[0], parts.count) {
-        case (.unsigned(1), 4):
-            guard case .text(let what) = parts[1], case .text(let fix) = parts[2] else {
-                throw .unexpected(field: "reason")
-            }
-            self = .notStarted(what: what, fix: fix, exitCode: Int32(bitPattern: number))
-        case (.unsigned(2), 2): self = .ended(waitStatus: Int32(bitPattern: number))
-        default: throw .unexpected(field: "report")
+        let (kind, fields) = try CBORFields.message(bytes, of: "report")
+        switch (kind, fields.count) {
+        case (1, 3):
+            self = try .notStarted(what: fields.text(0), fix: fields.text(1), exitCode: fields.bitPattern(2))
+        case (2, 1): self = .ended(waitStatus: try fields.bitPattern(0))
+        default: throw fields.refusal()
         }
     }
 }

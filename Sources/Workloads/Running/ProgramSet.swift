@@ -213,7 +213,7 @@ extension ProgramStanding {
             standings.map {
                 .array([
                     .text($0.name), .bool($0.isRunning), .unsigned($0.since), .unsigned($0.restarts),
-                    $0.lastEnd.map { .unsigned(UInt64(UInt32(bitPattern: $0))) } ?? .null,
+                    $0.lastEnd.map { .bitPattern($0) } ?? .null,
                     .bool($0.startsAgain),
                 ])
             }
@@ -222,21 +222,12 @@ extension ProgramStanding {
 
     /// Nil for what isn't a list of them.
     package static func read(_ bytes: [UInt8]) -> [ProgramStanding]? {
-        guard case .array(let items)? = try? CBOR(canonical: bytes) else { return nil }
-        let standings = items.compactMap { item -> ProgramStanding? in
-            guard case .array(let parts) = item, parts.count == 6, case .text(let name) = parts[0],
-                case .bool(let startsAgain) = parts[5], case .bool(let isRunning) = parts[1],
-                case .unsigned(let since) = parts[2],
-                case .unsigned(let restarts) = parts[3]
-            else { return nil }
-            var end: Int32?
-            if case .unsigned(let status) = parts[4] {
-                end = Int32(bitPattern: UInt32(truncatingIfNeeded: status))
-            }
-            return ProgramStanding(
-                name: name, isRunning: isRunning, startsAgain: startsAgain, since: since, restarts: restarts,
-                lastEnd: end)
+        try? CBOR(canonical: bytes).asArray?.map { item in
+            let fields = try CBORFields(array: item, count: 6)
+            return try ProgramStanding(
+                name: fields.text(0), isRunning: fields.bool(1), startsAgain: fields.bool(5),
+                since: fields.unsigned(2), restarts: fields.unsigned(3),
+                lastEnd: fields[4]?.asUnsigned.map { Int32(truncatingIfNeeded: $0) })
         }
-        return standings.count == items.count ? standings : nil
     }
 }

@@ -124,9 +124,9 @@ extension ResourceLimits {
     package var item: CBOR { .array([.unsigned(memory), .unsigned(processors), .unsigned(processes)]) }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 3, case .unsigned(let memory) = parts[0],
-            case .unsigned(let processors) = parts[1], case .unsigned(let processes) = parts[2]
-        else { throw .unexpected(field: "limits") }
-        (self.memory, self.processors, self.processes) = (memory, processors, processes)
+        let fields = try CBORFields(array: item, of: "limits")
+        memory = try fields.unsigned(0)
+        processors = try fields.unsigned(1)
+        processes = try fields.unsigned(2)
     }
 }

@@ -170,53 +170,29 @@ extension RunnerRequest {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes), case .unsigned(let kind)? = parts.first
-        else { throw .unexpected(field: "request") }
-        switch (kind, parts.count) {
-        case (1, 1): self = .list
-        case (2, 3):
-            guard case .bytes(let spec) = parts[1], case .bool(let restarts) = parts[2] else {
-                throw .unexpected(field: "wish")
-            }
-            self = .keep(spec, restarts: restarts)
-        case (120, 2): self = .restart(try Slot(parts[1]))
-        case (6, 1): self = .takePart
-        case (9, 1): self = .hosts
-        case (11, 1): self = .relay
-        case (14, 1): self = .placed
-        case (16, 2):
-            guard case .unsigned(let revision) = parts[1] else { throw .unexpected(field: "revision") }
-            self = .watch(after: revision)
-        case (15, 2):
-            // One level of it, whatever is sent.
-            guard case .bytes(let inner) = parts[1], !inner.starts(with: [0x82, 15]) else {
-                throw .unexpected(field: "request")
-            }
-            self = .own(try RunnerRequest(canonical: inner))
-        case (7, 2):
-            guard case .bytes(let order) = parts[1] else { throw .unexpected(field: "order") }
-            self = .place(order)
-        case (40, 2):
-            guard case .text(let key) = parts[1] else { throw .unexpected(field: "key") }
-            self = .orderAfter(key)
-        case (41, 2):
-            guard case .bytes(let order) = parts[1] else { throw .unexpected(field: "order") }
-            self = .placeFormer(order)
-        case (12, 3):
-            guard case .text(let key) = parts[1], case .bytes(let value) = parts[2] else {
-                throw .unexpected(field: "news")
-            }
-            self = .told(key: key, value: value)
-        case (5, 3), (8, 3), (13, 3):
-            guard case .text(let namespace) = parts[1], case .text(let name) = parts[2],
-                let workload = try? WorkloadName(namespace: namespace, name: name)
-            else { throw .unexpected(field: "name") }
-            switch kind {
-            case 5: self = .forget(workload)
-            case 8: self = .order(workload)
-            default: self = .formerOrder(workload)
-            }
-        default: throw .unexpected(field: "request")
+        let (kind, fields) = try CBORFields.message(bytes, of: "request")
+        switch (kind, fields.count) {
+        case (1, 0): self = .list
+        case (2, 2): self = try .keep(fields.bytes(0, "wish"), restarts: fields.bool(1, "wish"))
+        case (5, 2): self = try .forget(fields.workload(0, "name"))
+        case (6, 0): self = .takePart
+        case (7, 1): self = try .place(fields.bytes(0, "order"))
+        case (8, 2): self = try .order(fields.workload(0, "name"))
+        case (9, 0): self = .hosts
+        case (11, 0): self = .relay
+        case (12, 2): self = try .told(key: fields.text(0, "key"), value: fields.bytes(1, "value"))
+        case (13, 2): self = try .formerOrder(fields.workload(0, "name"))
+        case (14, 0): self = .placed
+        case (15, 1):
+            // This request can't hold another of its kind, which bounds the recursion.
+            let inner = try fields.bytes(0)
+            try fields.require(!inner.starts(with: [0x82, 15]))
+            self = try .own(RunnerRequest(canonical: inner))
+        case (16, 1): self = try .watch(after: fields.unsigned(0, "revision"))
+        case (40, 1): self = try .orderAfter(fields.text(0, "key"))
+        case (41, 1): self = try .placeFormer(fields.bytes(0, "order"))
+        case (120, 1): self = try .restart(Slot(fields.item(0)))
+        default: throw fields.refusal()
         }
     }
 }
@@ -241,47 +217,25 @@ extension RunnerAnswer {
     }
 
     package init(canonical bytes: [UInt8]) throws(CBORError) {
-        guard case .array(let parts) = try CBOR(canonical: bytes) else { throw .unexpected(field: "answer") }
-        switch (parts.first, parts.count) {
-        case (.unsigned(1), 2):
-            guard case .array(let items) = parts[1] else { throw .unexpected(field: "list") }
-            var kept: [ManagedWorkload] = []
-            for item in items { kept.append(try ManagedWorkload(item)) }
-            self = .list(kept)
-        case (.unsigned(2), 1): self = .done
-        case (.unsigned(3), 3):
-            guard case .text(let why) = parts[1], case .text(let fix) = parts[2] else {
-                throw .unexpected(field: "refusal")
-            }
-            self = .refused(why, fix: fix)
-        case (.unsigned(4), 2):
-            if case .bytes(let order) = parts[1] { self = .order(order) } else { self = .order(nil) }
-        case (.unsigned(5), 2): self = .hosts(try RunnerAnswer.hosts(parts[1]))
-        case (.unsigned(7), 3):
-            guard case .text(let key) = parts[1], case .bytes(let value) = parts[2] else {
-                throw .unexpected(field: "what to write")
-            }
-            self = .tell(key: key, value: value)
-        case (.unsigned(8), 2): self = .placed(try PlacedList(parts[1]))
-        case (.unsigned(9), 2):
-            guard case .unsigned(let revision) = parts[1] else { throw .unexpected(field: "revision") }
-            self = .revision(revision)
-        default: throw .unexpected(field: "answer")
+        let (kind, fields) = try CBORFields.message(bytes, of: "answer")
+        switch (kind, fields.count) {
+        case (1, 1): self = try .list(fields.array(0, "list").map(ManagedWorkload.init))
+        case (2, 0): self = .done
+        case (3, 2): self = try .refused(fields.text(0, "refusal"), fix: fields.text(1, "refusal"))
+        case (4, 1): self = .order(fields[0]?.asBytes)
+        case (5, 1): self = try .hosts(fields.array(0, "hosts").map(PlacedHost.init))
+        case (7, 2): self = try .tell(key: fields.text(0, "key"), value: fields.bytes(1, "value"))
+        case (8, 1): self = try .placed(PlacedList(fields.item(0)))
+        case (9, 1): self = try .revision(fields.unsigned(0, "revision"))
+        default: throw fields.refusal()
         }
     }
 }
 
-extension RunnerAnswer {
-    private static func hosts(_ item: CBOR) throws(CBORError) -> [PlacedHost] {
-        guard case .array(let items) = item else { throw .unexpected(field: "hosts") }
-        var hosts: [PlacedHost] = []
-        for item in items {
-            guard case .array(let parts) = item, parts.count >= 2, case .bytes(let hostStatus) = parts[0],
-                case .bool(let isAlive) = parts[1]
-            else { throw .unexpected(field: "host") }
-            hosts.append(PlacedHost(hostStatus: hostStatus, isAlive: isAlive))
-        }
-        return hosts
+extension PlacedHost {
+    fileprivate init(_ item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, of: "host")
+        try self.init(hostStatus: fields.bytes(0), isAlive: fields.bool(1))
     }
 }
 
@@ -292,7 +246,7 @@ extension ManagedWorkload {
         fields[1] = .text(workload.name)
         fields[2] = .text(source)
         fields[3] = .text(state.rawValue)
-        fields[4] = .unsigned(UInt64(UInt32(bitPattern: process)))
+        fields[4] = .bitPattern(process)
         fields[5] = .unsigned(span.nanoseconds)
         fields[6] = .unsigned(restarts)
         fields[7] = .text(lastEnd)
@@ -307,25 +261,18 @@ extension ManagedWorkload {
 
     fileprivate init(_ item: CBOR) throws(CBORError) {
         let fields = try CBORFields(item, of: "workload")
-        let namespace = try fields.text(0, "namespace")
-        let name = try fields.text(1, "name")
-        guard let workload = try? WorkloadName(namespace: namespace, name: name),
-            let state = State(rawValue: try fields.text(3, "state"))
-        else { throw .unexpected(field: "workload") }
-        self.init(
-            workload: workload, source: try fields.text(2, "source"), state: state,
-            process: Int32(bitPattern: try fields.integer(4, "process", as: UInt32.self)),
-            span: MonotonicTime.Span(nanoseconds: try fields.unsigned(5, "span")),
-            restarts: try fields.unsigned(6, "restarts"), lastEnd: try fields.text(7, "last end"))
-        if case .array(let parts)? = fields[8], parts.count == 2, case .text(let state) = parts[0],
-            let state = Health.State(rawValue: state), case .text(let reason) = parts[1]
-        {
-            health = Health(state: state, reason: reason)
+        try self.init(
+            workload: fields.workload(0), source: fields.text(2, "source"), state: fields.choice(3),
+            process: fields.bitPattern(4, "process"),
+            span: MonotonicTime.Span(nanoseconds: fields.unsigned(5, "span")),
+            restarts: fields.unsigned(6, "restarts"), lastEnd: fields.text(7, "last end"))
+        if let parts = try? CBORFields(array: fields[8], count: 2) {
+            health = try? Health(state: parts.choice(0), reason: parts.text(1))
         }
-        if fields[10] != nil { number = try fields.integer(10, "number", as: UInt32.self) }
-        isPlaced = fields[11] == .bool(true)
-        isUnready = fields[13] == .bool(true)
-        if fields[14] != nil { scale = try fields.text(14, "scale") }
-        if case .unsigned(let time)? = fields[12] { nextRun = WallTime(milliseconds: Int64(clamping: time)) }
+        if fields.has(10) { number = try fields.integer(10, "number", as: UInt32.self) }
+        isPlaced = fields.isTrue(11)
+        isUnready = fields.isTrue(13)
+        if fields.has(14) { scale = try fields.text(14, "scale") }
+        nextRun = fields[12]?.asUnsigned.map { WallTime(milliseconds: Int64(clamping: $0)) }
     }
 }

@@ -196,18 +196,14 @@ extension Schedule {
     }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 4, case .text(let text) = parts[0],
-            case .text(let word) = parts[2], let overlap = Overlap(rawValue: word)
-        else { throw .unexpected(field: "schedule") }
-        self.init()
-        do throws(ConfigurationError) {
-            try take(text)
-            if case .text(let name) = parts[1] { zone = try ConfigurationGrammar.timeZone(name) }
-        } catch { throw .unexpected(field: "schedule") }
-        self.overlap = overlap
-        if case .unsigned(let span) = parts[3] {
-            guard span <= Limits.healthSpanMaximum.milliseconds else { throw .unexpected(field: "schedule") }
-            lateness = .milliseconds(span)
+        let fields = try CBORFields(array: item, of: "schedule", atLeast: 4)
+        do {
+            try take(fields.text(0))
+            zone = try fields[1]?.asText.map(ConfigurationGrammar.timeZone)
+        } catch { throw fields.refusal() }
+        overlap = try fields.choice(2)
+        if fields[3]?.asUnsigned != nil {
+            lateness = try fields.duration(3, maximum: Limits.healthSpanMaximum)
         }
     }
 }

@@ -122,26 +122,19 @@ extension Site {
     package var item: CBOR {
         .array([
             .array(fields.map { .array([.text($0.key), .text($0.text)]) }),
-            .map(contents.map { CBOR.Pair(.text($0.key), .text($0.value)) }),
+            .members(contents, as: CBOR.text),
         ])
     }
 
     /// Nil for a site with a key of a later version: that key might keep strangers out.
     package init?(_ item: CBOR) {
-        guard case .array(let parts) = item, parts.count >= 2, case .array(let pairs) = parts[0],
-            case .map(let contents) = parts[1]
-        else { return nil }
-        var fields: [(key: String, text: String)] = []
-        for item in pairs {
-            guard case .array(let pair) = item, pair.count == 2, case .text(let key) = pair[0],
-                case .text(let text) = pair[1]
-            else { return nil }
-            fields.append((key, text))
-        }
-        try? self.init(fields: fields)
-        for pair in contents {
-            if case .text(let key) = pair.key, case .text(let text) = pair.value { self.contents[key] = text }
-        }
+        guard let parts = try? CBORFields(array: item), let members = parts[1]?.asMembers else { return nil }
+        try? self.init(
+            fields: parts.array(0).map { item in
+                let pair = try CBORFields(array: item, count: 2)
+                return try (pair.text(0), pair.text(1))
+            })
+        contents.merge(members.compactMapValues(\.asText)) { $1 }
     }
 }
 

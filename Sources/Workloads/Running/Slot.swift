@@ -25,11 +25,7 @@ package struct Slot: Hashable, Comparable, Sendable, CustomStringConvertible {
     }
 
     package init(_ item: CBOR) throws(CBORError) {
-        guard case .array(let parts) = item, parts.count >= 3, case .text(let namespace) = parts[0],
-            case .text(let name) = parts[1], case .unsigned(let value) = parts[2],
-            let number = UInt32(exactly: value),
-            let workload = try? WorkloadName(namespace: namespace, name: name)
-        else { throw .unexpected(field: "slot") }
-        self.init(workload, number)
+        let fields = try CBORFields(array: item, of: "slot")
+        try self.init(fields.workload(0), fields.integer(2))
     }
 }

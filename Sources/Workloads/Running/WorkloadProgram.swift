@@ -66,14 +66,14 @@ extension WorkloadConfiguration {
 extension WorkloadProgram {
     var item: CBOR {
         var parts: [CBOR] = [
-            .text(name), .array(command.map { .text($0) }), .array(environment.map { .text($0) }),
+            .text(name), .texts(command), .texts(environment),
             folder.map { .text($0) } ?? .null, .text(restart.rawValue),
         ]
         // What earlier versions don't know stands only where it says something.
         let isChecked = health != nil || readiness != nil
         if hasImage || !needs.isEmpty || isHelper || isChecked {
             parts += [
-                image.item, .text(user.spelling), .array(needs.map { .text($0.spelling) }), .bool(isHelper),
+                image.item, .text(user.spelling), .texts(needs.map(\.spelling)), .bool(isHelper),
             ]
         }
         if isChecked { parts += [health?.item ?? .null, readiness?.item ?? .null] }
@@ -81,39 +81,22 @@ extension WorkloadProgram {
     }
 
     init(_ item: CBOR) throws(CBORError) {
-        func texts(_ item: CBOR) throws(CBORError) -> [String] {
-            guard case .array(let items) = item else { throw .unexpected(field: "programs") }
-            var texts: [String] = []
-            for item in items {
-                guard case .text(let text) = item else { throw .unexpected(field: "programs") }
-                texts.append(text)
-            }
-            return texts
+        let fields = try CBORFields(array: item, of: "programs")
+        try self.init(name: fields.text(0), command: fields.texts(1))
+        environment = try fields.texts(2)
+        folder = fields[3]?.asText
+        restart = try fields.choice(4)
+        if fields.has(8) {
+            image = try ImageSettings(fields.item(5))
+            user = WorkloadConfiguration.User(spelling: try fields.text(6))
+            needs = try fields.texts(7, as: Need.init(parsing:))
+            isHelper = try fields.bool(8)
         }
-        guard case .array(let parts) = item, parts.count >= 5, case .text(let name) = parts[0],
-            case .text(let word) = parts[4], let restart = WorkloadSpec.Restart(rawValue: word)
-        else { throw .unexpected(field: "programs") }
-        self.init(name: name, command: try texts(parts[1]))
-        environment = try texts(parts[2])
-        if case .text(let folder) = parts[3] { self.folder = folder }
-        self.restart = restart
-        if parts.count >= 9 {
-            image = try ImageSettings(parts[5])
-            guard case .text(let user) = parts[6], case .bool(let isHelper) = parts[8] else {
-                throw .unexpected(field: "programs")
-            }
-            self.user = WorkloadConfiguration.User(spelling: user)
-            self.isHelper = isHelper
-            for text in try texts(parts[7]) {
-                guard let need = try? Need(parsing: text) else { throw .unexpected(field: "programs") }
-                needs.append(need)
-            }
+        if fields.has(10) {
+            health = try fields.unlessNull(9, as: HealthCheck.init)
+            readiness = try fields.unlessNull(10, as: HealthCheck.init)
         }
-        if parts.count >= 11 {
-            health = parts[9] == .null ? nil : try HealthCheck(parts[9])
-            readiness = parts[10] == .null ? nil : try HealthCheck(parts[10])
-        }
-        guard !command.isEmpty || hasImage else { throw .unexpected(field: "programs") }
+        try fields.require(!command.isEmpty || hasImage)
     }
 }
 

@@ -111,8 +111,8 @@ extension WorkloadSpec {
         fields.known[Key.configuration] = .bytes(configuration)
         fields.known[Key.source] = .text(source)
         fields.known[Key.folder] = .text(folder)
-        fields.known[Key.environment] = .array(environment.map { .text($0) })
-        fields.known[Key.surroundings] = .array(surroundings.map { .text($0) })
+        fields.known[Key.environment] = .texts(environment)
+        fields.known[Key.surroundings] = .texts(surroundings)
         fields.known[Key.restart] = .text(restart.rawValue)
         fields.known[Key.patience] = .unsigned(patience.milliseconds)
         if preparation != Preparation() { fields.known[Key.preparation] = preparation.item }
@@ -122,15 +122,15 @@ extension WorkloadSpec {
         if !needs.isEmpty { fields.known[Key.needs] = .array(needs.map(\.item)) }
         if !networks.isEmpty { fields.known[Key.networks] = .array(networks.map(\.item)) }
         if place != PlaceSettings() { fields.known[Key.place] = place.item }
-        if !volumes.isEmpty { fields.known[Key.volumes] = .array(volumes.map { .text($0) }) }
-        if !labels.isEmpty { fields.known[Key.labels] = .array(labels.map { .text($0) }) }
-        if !paths.isEmpty { fields.known[Key.paths] = .array(paths.map { .text($0) }) }
+        if !volumes.isEmpty { fields.known[Key.volumes] = .texts(volumes) }
+        if !labels.isEmpty { fields.known[Key.labels] = .texts(labels) }
+        if !paths.isEmpty { fields.known[Key.paths] = .texts(paths) }
         if !files.isEmpty { fields.known[Key.files] = .array(files.map(\.item)) }
         if schedule != Schedule() { fields.known[Key.schedule] = schedule.item }
         fields.known[Key.readiness] = readiness.map(\.item)
         if !checks.isEmpty { fields.known[Key.checks] = .array(checks.map(\.item)) }
         if !compiled.isEmpty { fields.known[Key.compiled] = .bytes(compiled) }
-        if !programs.isEmpty { fields.known[Key.programs] = .array(programs.map { .text($0) }) }
+        if !programs.isEmpty { fields.known[Key.programs] = .texts(programs) }
         fields.known[Key.launchVersion] = statedLaunchVersion.map { .unsigned($0) }
         if !published.isEmpty { fields.known[Key.published] = .array(published.map(\.item)) }
         if !ignoredSettings.isEmpty {
@@ -160,45 +160,28 @@ extension WorkloadSpec {
                 source: try fields.text(Key.source, "source"), folder: try fields.text(Key.folder, "folder"))
             environment = try fields.texts(Key.environment, "environment")
             surroundings = try fields.texts(Key.surroundings, "surroundings")
-            guard let restart = Restart(rawValue: try fields.text(Key.restart, "restart")) else {
-                throw .unexpected(field: "restart")
-            }
-            self.restart = restart
+            restart = try fields.choice(Key.restart, "restart")
             let patience = try fields.integer(Key.patience, "patience", as: UInt32.self)
             self.patience = .milliseconds(UInt64(patience))
             if let item = fields[Key.preparation] { preparation = try Preparation(item) }
-            keepsLog = fields[Key.keepsLog] == .bool(true)
-            hasPrivateAddresses = fields[Key.hasPrivateAddresses] == .bool(true)
+            keepsLog = fields.isTrue(Key.keepsLog)
+            hasPrivateAddresses = fields.isTrue(Key.hasPrivateAddresses)
             if let item = fields[Key.health] { health = try HealthCheck(item) }
-            if fields[Key.needs] != nil {
-                for item in try fields.array(Key.needs, "needs") { needs.append(try Need(item)) }
-            }
-            if fields[Key.networks] != nil {
-                for item in try fields.array(Key.networks, "networks") {
-                    networks.append(try NetworkMembership(item))
-                }
-            }
+            needs = try fields.optionalArray(Key.needs, "needs").map(Need.init)
+            networks = try fields.optionalArray(Key.networks, "networks").map(NetworkMembership.init)
             if let item = fields[Key.place] { place = try PlaceSettings(item) }
             if let item = fields[Key.schedule] { schedule = try Schedule(item) }
             if let item = fields[Key.readiness] { readiness = try Readiness(item) }
-            if fields[Key.checks] != nil {
-                for item in try fields.array(Key.checks, "checks") { checks.append(try ProgramChecks(item)) }
-            }
-            if fields[Key.volumes] != nil { volumes = try fields.texts(Key.volumes, "volumes") }
-            if fields[Key.labels] != nil { labels = try fields.texts(Key.labels, "labels") }
-            if fields[Key.paths] != nil { paths = try fields.texts(Key.paths, "paths") }
-            if fields[Key.files] != nil {
-                for item in try fields.array(Key.files, "files") { files.append(try CarriedFile(item)) }
-            }
-            if fields[Key.published] != nil {
-                for item in try fields.array(Key.published, "published") {
-                    published.append(try Publication(item))
-                }
-            }
-            if case .bytes(let bytes)? = fields[Key.compiled] { compiled = bytes }
-            if fields[Key.programs] != nil { programs = try fields.texts(Key.programs, "programs") }
-            if case .unsigned(let number)? = fields[Key.launchVersion] { statedLaunchVersion = number }
-            if fields[Key.ignoredSettings] != nil {
+            checks = try fields.optionalArray(Key.checks, "checks").map(ProgramChecks.init)
+            if fields.has(Key.volumes) { volumes = try fields.texts(Key.volumes, "volumes") }
+            if fields.has(Key.labels) { labels = try fields.texts(Key.labels, "labels") }
+            if fields.has(Key.paths) { paths = try fields.texts(Key.paths, "paths") }
+            files = try fields.optionalArray(Key.files, "files").map(CarriedFile.init)
+            published = try fields.optionalArray(Key.published, "published").map(Publication.init)
+            compiled = fields[Key.compiled]?.asBytes ?? []
+            if fields.has(Key.programs) { programs = try fields.texts(Key.programs, "programs") }
+            statedLaunchVersion = fields[Key.launchVersion]?.asUnsigned
+            if fields.has(Key.ignoredSettings) {
                 let texts = try fields.texts(Key.ignoredSettings, "ignored settings")
                 ignoredSettings = stride(from: 1, to: texts.count, by: 2).map {
                     ConfigurationError(texts[$0 - 1], fix: texts[$0])

@@ -66,7 +66,7 @@ struct CertificateLifeTests {
         let contents = CertificateContents(
             kind: .root, trustDomain: "mesh.test", subject: nil, signingKey: key.publicKey,
             notBefore: WallTime(milliseconds: 0),
-            notAfter: WallTime(milliseconds: Int64(Limits.wallTimeMaximum)), serial: 1)
+            notAfter: WallTime(milliseconds: Int64(WallTime.millisecondsMaximum)), serial: 1)
         let life = CertificateLife(of: try contents.signed(by: key))
         #expect(life.left(at: Self.start) > .seconds(1_000_000))
         #expect((0...100).contains(life.percentUsed(at: Self.start)))

@@ -218,8 +218,8 @@ import Testing
         #expect(try refuses { $0.topics = [topic + "t"] })
         #expect(try refuses { $0.topics = [""] })
         #expect(try refuses { $0.topics = ["svc/only-one"] })
-        #expect(try !refuses { $0.notAfter = WallTime(milliseconds: Int64(Limits.wallTimeMaximum)) })
-        #expect(try refuses { $0.notAfter = WallTime(milliseconds: Int64(Limits.wallTimeMaximum) + 1) })
+        #expect(try !refuses { $0.notAfter = WallTime(milliseconds: Int64(WallTime.millisecondsMaximum)) })
+        #expect(try refuses { $0.notAfter = WallTime(milliseconds: Int64(WallTime.millisecondsMaximum) + 1) })
     }
 
     @Test("a certificate may have 1,024 bytes, and not one more")
