@@ -215,6 +215,12 @@ let testTargets: [Target] = [
             "SystemIO", "Volumes", "Workloads",
         ]),
     tests("Unit/PrimitivesTests", ["Primitives", "SeededInput"]),
+    tests(
+        "Unit/GoldenTests",
+        [
+            "HostClient", "HostSupport", "Identity", "Launcher", "NodeLogic", "Overlay", "Placement",
+            "Primitives", "Rendezvous", "SidecarProtocol", "Sites", "Volumes", "Workloads",
+        ]),
     tests("Unit/ReplicatedStateTests", ["Primitives", "ReplicatedState", "SeededInput"]),
     tests("Unit/RendezvousTests", ["Primitives", "Rendezvous", "SeededInput"]),
     tests("Unit/SystemIOTests", ["Primitives", "SidecarProtocol", "SystemIO"]),

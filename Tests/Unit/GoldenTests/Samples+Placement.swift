@@ -60,6 +60,8 @@ extension Samples {
             .hosts, .placed, .own(.order(given.web)), .relay, .told(key: "key", value: [1]),
         ]
         try add("runner-request", requests)
+        try add("watch-request", [RunnerRequest.watch(after: 1)])
+        try add("watch-answer", [RunnerAnswer.revision(2)])
         let works = try bareAndFull(PlacedList.Work(given.web)) {
             $0.source = "shop.yaml"
             $0.version = 1
