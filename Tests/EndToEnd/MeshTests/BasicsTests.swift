@@ -34,7 +34,8 @@ struct BasicsTests {
                 "stranger", calls: ["web"], command: Curl.page("http://web.mesh:8080/"))
             #expect(page.ending == .exited(7), "\(page)")
             #expect(
-                page.error.contains("Connection refused") || page.error.contains("Couldn't connect"),
+                page.error.contains("Connection refused") || page.error.contains("Couldn't connect")
+                    || page.error.contains("Could not connect"),
                 "\(page)")
             for name in ["stranger", "web"] {
                 try await eventually("a record of the refusal at \(name)") {
