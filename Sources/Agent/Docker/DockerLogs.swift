@@ -1,9 +1,7 @@
-// `GET /containers/ID/logs`: the output of `mesh logs --json`, in the frames of docker's two streams.
+// `GET /containers/ID/logs`: a container's log, in the frames of docker's two streams.
 
-import CLinuxShims
-import Glibc
 import HostSupport
-import SystemIO
+import Inspection
 import Workloads
 
 struct DockerLogs {
@@ -33,57 +31,36 @@ struct DockerLogs {
         tail = request.query["tail"].flatMap { Int($0) }.flatMap { $0 >= 0 ? $0 : nil }
     }
 
-    private var arguments: [String] {
+    private struct ClientGone: Error {}
+
+    private var report: LogsReport {
         let number = hasSiblings ? ".\(UInt64(container.slot.number) + 1)" : ""
-        var words = ["logs", "\(container.slot.workload)\(number)", "--json"]
-        // One that is stopped may have run anywhere.
-        words += container.host.map { ["--host", $0] } ?? (container.state == .exited ? [] : ["--local"])
-        if follows { words.append("--follow") }
-        if let tail { words += ["--tail", "\(tail)"] }
-        if let since { words += ["--since", WallClock.rfc3339(since / 1_000)] }
-        if streams.count == 1 { words += ["--only", streams[0]] }
-        return words
+        let selection = LogSelection(
+            patterns: ["\(container.slot.workload)\(number)"], last: tail,
+            since: since.map { String(WallClock.rfc3339($0 / 1_000).dropLast()) },
+            only: streams.count == 1 ? OutputLine.Stream(rawValue: streams[0]) : nil, follows: follows)
+        // A stopped container may have run anywhere.
+        let hosts = HostSelection(
+            local: container.host == nil && container.state != .exited, host: container.host)
+        return LogsReport(selection, hosts: hosts, as: .json)
     }
 
     func send(to stream: HTTPStream) {
-        var ends: [Int32] = [-1, -1]
-        guard let program = ProgramSearch.own("mesh"), mesh_pipe(&ends) == 0 else { return }
-        _ = fcntl(ends[1], F_SETFL, 0)
-        // Its complaints may name other projects.
-        let start = ProgramStart(
-            [program] + arguments, descriptors: [.null(0), .copy(ends[1], to: 1), .null(2)])
-        guard let child = start.run() else { return }
-        close(ends[1])
-        let count = relay(ends[0], to: stream)
-        if count == nil { kill(child, SIGTERM) }
-        close(ends[0])
-        if ProgramStart.wait(for: child) != 0, count == 0, let host = container.host {
+        var hasSent: Bool = false
+        // Remarks and errors are dropped, since they may name other projects.
+        let exitCode: Int32? = try? report.write(.current()) { text, _ in
+            let frames: [UInt8] = text.split(separator: UInt8(ascii: "\n")).flatMap {
+                JSON(parsing: Array($0)).map(frame) ?? []
+            }
+            guard stream.wait(milliseconds: 0), stream.send(frames) else { throw ClientGone() }
+            hasSent = hasSent || !frames.isEmpty
+        }
+        if exitCode != 0, !hasSent, let host = container.host {
             let why =
                 "the log of \(container.name) is on \(host), which doesn't answer or doesn't let this host read it"
             _ = stream.send(DockerLogs.frame(3, Array(why.utf8)))
         }
         stream.end()
-    }
-
-    /// - Returns: how many bytes were sent; nil where the client has gone.
-    private func relay(_ source: Int32, to stream: HTTPStream) -> Int? {
-        var (pending, sent) = ([UInt8](), 0)
-        var buffer = [UInt8](repeating: 0, count: 64 << 10)
-        while stream.wait(for: source) {
-            let count = read(source, &buffer, buffer.count)
-            if count < 0, errno == EINTR || errno == EAGAIN { continue }
-            guard count > 0 else { return sent }
-            guard let end = buffer[..<count].lastIndex(of: UInt8(ascii: "\n")) else {
-                pending += buffer[..<count]
-                continue
-            }
-            let lines = (pending + buffer[..<end]).split(separator: UInt8(ascii: "\n"))
-            pending = Array(buffer[(end + 1)..<count])
-            let frames = lines.flatMap { JSON(parsing: Array($0)).map(frame) ?? [] }
-            guard stream.send(frames) else { return nil }
-            sent += frames.count
-        }
-        return nil
     }
 
     /// Empty for an entry that isn't asked for.

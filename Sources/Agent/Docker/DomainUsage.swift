@@ -1,9 +1,12 @@
-// The use of programs on other hosts, by `mesh top --json`. A dashboard has a connection for each container, and each of them
+// The use of programs on other hosts, as in `mesh top`. A dashboard has a connection for each container, and each of them
 // is a process, so they share one answer: the hosts are asked once for all.
 
+import HostClient
 import HostSupport
 import Identity
+import Inspection
 import SystemIO
+import Workloads
 
 struct DomainUsage {
     /// In milliseconds.
@@ -30,13 +33,21 @@ struct DomainUsage {
         return (answer["at"].integer ?? 0, usages)
     }
 
+    private static func askHosts() throws -> JSON {
+        var view = try DomainView(HostSelection(), .current())
+        return .list(
+            try view.gatherOthers(HostQuery(kind: .top)).flatMap { host, report in
+                report["instances"].list.map { $0.from(host) }
+            })
+    }
+
     private func answer(about namespace: String, within age: Int) -> JSON {
         last.update { bytes in
             if let known = JSON(parsing: bytes), monotonicMilliseconds() - (known["at"].integer ?? 0) < age {
                 return known
             }
-            let output = (try? ToolRun.mesh(["top", "--json"]))?.output ?? []
-            let own = (JSON(parsing: output) ?? .null)["instances"].list.filter {
+            let output: [UInt8]? = ForkedWork.result(seconds: 20) { _ in try? DomainUsage.askHosts().bytes }
+            let own = (JSON(parsing: output ?? []) ?? .null).list.filter {
                 $0["workload"].text?.hasPrefix(namespace + "/") == true
             }
             let answer: JSON = .object(["at": .number(monotonicMilliseconds()), "instances": .list(own)])

@@ -5,14 +5,14 @@ import Identity
 
 package struct PageSite {
     package let access: PageAccess
-    /// The options that name mesh's folders.
-    package let place: [String]
+    package let directories: MeshDirectories
 
-    package init(access: PageAccess, place: [String]) {
+    package init(access: PageAccess, directories: MeshDirectories) {
         self.access = access
-        self.place = place
+        self.directories = directories
     }
 
+    private static let timeoutSeconds: Int = 20
     private static let guards = [
         "Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
             + "img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
@@ -48,39 +48,30 @@ package struct PageSite {
         case ["page.js"]: return file("javascript", PageFiles.dataScript + PageFiles.viewScript)
         case let parts:
             guard access.mayReadData(request) else { return PageSite.refusal }
-            guard parts.count == 1, let words = PageSite.command(parts[0], about: request.query["name"])
+            guard parts.count == 1, let report = PageReport(parts[0], about: request.query["name"])
             else {
                 return .text(.notFound, "the page has no such data")
             }
-            return output(of: words)
+            return response(with: report, named: parts[0])
         }
     }
 
-    /// The only commands that the page runs; nil for any other, and for a name that is no workload's.
-    static func command(_ verb: String, about name: String?) -> [String]? {
-        guard let name else {
-            if verb == "why" || verb == "history" { return [verb, "--last", "100"] }
-            return ["ps", "status", "hosts", "edges"].contains(verb) ? [verb] : nil
+    private func response(with report: PageReport, named name: String) -> HTTPResponse {
+        let body: [UInt8]? = ForkedWork.result(seconds: PageSite.timeoutSeconds) { _ in
+            PageSite.body(report.answer(directories))
         }
-        let parts = name.split(separator: "/", omittingEmptySubsequences: false).map(String.init)
-        guard parts.count == 2, let workload = try? WorkloadName(namespace: parts[0], name: parts[1]) else {
-            return nil
-        }
-        if verb == "logs" { return [verb, "\(workload)", "--tail", "500"] }
-        return verb == "history" ? [verb, "\(workload)", "--last", "100"] : nil
+        let late: String =
+            "mesh \(name) didn't answer within \(PageSite.timeoutSeconds) s; try it on the host"
+        return HTTPResponse(
+            type: "text/plain; charset=utf-8", body: body ?? PageSite.body(Answer(text: "", warning: late)))
     }
 
-    /// A line of JSON about the run, and then its output as it is.
-    private func output(of words: [String]) -> HTTPResponse {
-        var (output, complaints): ([UInt8], String) = ([], "")
-        do throws(Complaint) {
-            let run = try ToolRun.mesh(words + ["--json"] + place)
-            (output, complaints) = (run.output, run.complaints)
-        } catch { complaints = error.description }
+    /// A line of JSON with the warnings, and then the report as it is.
+    private static func body(_ answer: Answer) -> [UInt8] {
         let facts: JSON = .object([
             "host": .text(WorkloadName.hostLabel(ownHostName())), "now": .number(WallClock.now()),
-            "errors": .text(complaints),
+            "errors": .text(answer.warning),
         ])
-        return HTTPResponse(type: "text/plain; charset=utf-8", body: Array("\(facts)\n".utf8) + output)
+        return Array("\(facts)\n\(answer.text)".utf8)
     }
 }

@@ -37,7 +37,7 @@ struct Page: ParsableCommand {
                 "mesh: first, on your own machine: ssh -N -L \(port):127.0.0.1:\(port) THIS-HOST\n")
         }
         RunnerClient.forbidStart()
-        let site = PageSite(access: access, place: options.place.arguments)
+        let site = PageSite(access: access, directories: options.place.value)
         mesh_release_start_memory()
         HTTPServer(listener: listener).serveRequests { request, _ in site.respond(to: request) }
     }

@@ -87,8 +87,9 @@ import Workloads
             _ = try? DockerAPI.list([container], request)
             _ = try? DockerLogs(request, of: container, among: [])
             _ = PageAccess.namesLoopback(request)
-            let words = PageSite.command("logs", about: request.query["name"])
-            precondition(words?[1].hasPrefix("-") != true)
+            if case .logs(let workload)? = PageReport("logs", about: request.query["name"]) {
+                precondition(!"\(workload)".hasPrefix("-") && !"\(workload)".contains("*"))
+            }
         }
     )
 

@@ -1,0 +1,66 @@
+// The only reports that the page can ask for. Each is the JSON of the command of that name.
+
+import HostClient
+import HostSupport
+import Identity
+import Inspection
+import Workloads
+
+enum PageReport {
+    case ps, status, hosts, edges, why
+    case history(WorkloadName?)
+    case logs(WorkloadName)
+
+    /// Nil for any other route, and for a name that is no workload's.
+    init?(_ route: String, about name: String?) {
+        var workload: WorkloadName?
+        if let name {
+            let parts: [String] = name.split(separator: "/", omittingEmptySubsequences: false).map(
+                String.init)
+            guard parts.count == 2, let valid = try? WorkloadName(namespace: parts[0], name: parts[1]) else {
+                return nil
+            }
+            workload = valid
+        }
+        switch (route, workload) {
+        case ("ps", nil): self = .ps
+        case ("status", nil): self = .status
+        case ("hosts", nil): self = .hosts
+        case ("edges", nil): self = .edges
+        case ("why", nil): self = .why
+        case ("history", _): self = .history(workload)
+        case ("logs", let workload?): self = .logs(workload)
+        default: return nil
+        }
+    }
+
+    /// A failure becomes the last line of the answer's warning.
+    func answer(_ directories: MeshDirectories) -> Answer {
+        var answer = Answer(text: "")
+        do { try fill(&answer, directories) } catch { answer.warning += "mesh: \(Complaint(error))\n" }
+        return answer
+    }
+
+    private func fill(_ answer: inout Answer, _ directories: MeshDirectories) throws {
+        let paths: MeshPaths = directories.paths
+        let all = HostSelection()
+        switch self {
+        case .ps: answer = try PsReport.answer(try RunnerClient.ofKept(directories), hosts: all, isJSON: true)
+        case .status:
+            let instances: JSON = StatusReport.json(try Instance.all(in: paths), HostFigures(paths))
+            answer.text = "\(JSON.object(["instances": instances]))\n"
+        case .hosts: answer.text = "\(try HostsReport(paths).json)\n"
+        case .edges: answer = try EdgesReport.answer(about: nil, hosts: all, as: .json, paths)
+        case .why: answer = try WhyReport(about: nil, hosts: all, paths).answer(last: 100, isJSON: true)
+        case .history(let workload):
+            let report = HistoryReport(names: workload.map { ["\($0)"] } ?? [], last: 100)
+            answer = try report.answer(paths, isJSON: true)
+        case .logs(let workload):
+            let report = LogsReport(LogSelection(patterns: ["\(workload)"], last: 500), hosts: all, as: .json)
+            _ = try report.write(paths) { text, remarks in
+                answer.text += String(decoding: text, as: UTF8.self)
+                answer.warning += remarks
+            }
+        }
+    }
+}
