@@ -39,6 +39,24 @@ struct BlobRequest: Equatable {
         self.start = start
     }
 
+    /// The request or its refusal, as it leaves the confined parser.
+    static func item(parsing head: [UInt8]) -> CBOR {
+        do {
+            let request = try BlobRequest(parsing: head)
+            return .array([.text(request.hash), .bool(request.isHead), .unsigned(request.start)])
+        } catch { return .text(error.rawValue) }
+    }
+
+    /// Checks the hash again, since it becomes a file's name.
+    init(item: CBOR) throws(Refusal) {
+        guard let fields = try? CBORFields(array: item, count: 3), let hash = fields[0]?.asText,
+            ImageName.isDigest("sha256:\(hash)"), let start = fields[2]?.asUnsigned
+        else { throw item.asText.flatMap(Refusal.init) ?? .malformed }
+        self.hash = hash
+        self.start = start
+        isHead = fields.isTrue(1)
+    }
+
     var head: [UInt8] {
         let fields = ["Host: images", "Connection: close"] + (start > 0 ? ["Range: bytes=\(start)-"] : [])
         return HTTPMessageHead.encodeRequest("GET", "/blobs/\(hash)", fields: fields)

@@ -25,11 +25,11 @@ package enum BlobServer {
 
     static func answer(_ connection: Int32, _ folder: String) {
         Socket.setTimeouts(milliseconds: 30_000, on: connection)
-        guard let head = HTTPMessageHead.read(from: connection, atMost: BlobRequest.bytesMaximum) else {
-            return
-        }
+        let item: CBOR? = ConfinedParser.readHead(
+            from: connection, atMost: BlobRequest.bytesMaximum, seconds: 30, BlobRequest.item(parsing:))
+        guard let item, item != .null else { return }
         do throws(BlobRequest.Refusal) {
-            let request = try BlobRequest(parsing: head.lines)
+            let request = try BlobRequest(item: item)
             let file = open("\(folder)/\(request.hash)", O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
             var status = stat()
             guard file >= 0, fstat(file, &status) == 0, status.st_mode & S_IFMT == S_IFREG,

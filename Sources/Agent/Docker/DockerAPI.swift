@@ -5,6 +5,8 @@
 //   A launcher whose program has the socket starts this process at the first connection, with the listener as its standard
 //   input. The launcher names the namespace, so no request can choose another. The process ends after a minute without
 //   connections, or with the launcher. Only the routes below answer, and only to GET and HEAD.
+//
+//   This code has the rights of the host's user. A confined process turns the workload's bytes into a `DockerRequest` first.
 
 import CLinuxShims
 import Glibc
@@ -42,7 +44,7 @@ package struct DockerAPI {
             idleSeconds: 60)
         dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO)
         mesh_release_start_memory()
-        server.serveRequests { request, connection in
+        server.serveRequests { (request: DockerRequest, connection: Int32) in
             var response = api.respond(to: request, connection)
             response?.headers += headers
             return response
@@ -54,16 +56,14 @@ package struct DockerAPI {
     }
 
     /// Nil where it has sent a stream.
-    func respond(to request: HTTPRequest, _ connection: Int32) -> HTTPResponse? {
+    func respond(to request: DockerRequest, _ connection: Int32) -> HTTPResponse? {
         guard request.isReading else {
             return DockerAPI.failure(
                 .forbidden,
                 "mesh's Docker API is read-only; use mesh apply, mesh restart or mesh exec on a host")
         }
-        var path = request.path
-        if let first = path.first, first.hasPrefix("v"), Double(first.dropFirst()) != nil {
-            path.removeFirst()
-        }
+        if let problem = request.problem { return DockerAPI.failure(.badRequest, problem) }
+        let path: [String] = request.path
         switch path.first {
         case "_ping": return HTTPResponse(type: "text/plain; charset=utf-8", body: Array("OK".utf8))
         case "version": return .json(DockerAPI.engine)
@@ -86,7 +86,7 @@ package struct DockerAPI {
         "mesh's Docker API has containers with their logs and stats, events, images and networks alone")
 
     private func route(
-        _ path: [String], _ request: HTTPRequest, _ all: [DockerContainer], _ connection: Int32
+        _ path: [String], _ request: DockerRequest, _ all: [DockerContainer], _ connection: Int32
     ) throws(Complaint) -> HTTPResponse? {
         func stream(_ type: String, _ send: (HTTPStream) -> Void) -> HTTPResponse? {
             guard request.method == "GET" else { return HTTPResponse(type: type) }
@@ -95,12 +95,9 @@ package struct DockerAPI {
         }
         switch path {
         case ["info"]: return .json(info(all))
-        case ["containers", "json"]: return .json(try DockerAPI.list(all, request))
+        case ["containers", "json"]: return .json(DockerAPI.list(all, request))
         case ["events"]:
-            let events = DockerEvents(
-                project: project,
-                filters: try DockerFilters(request.query["filters"], known: DockerFilters.ofEvents),
-                until: try request.time("until"))
+            let events = DockerEvents(project: project, filters: request.filters, until: request.until)
             return stream("application/json") { events.send(to: $0, from: all) }
         case _ where path[0] == "images" || path[0] == "networks":
             return DockerResources(all).answer(path).map { .json($0) }
@@ -120,8 +117,8 @@ package struct DockerAPI {
                 try DockerLogs(request, of: container, among: all).send)
         case "stats":
             let stats = DockerStats(container, among: all, usage)
-            guard request.query["stream"] == nil || request.flag("stream") else {
-                return .json(stats.sample(isAtOnce: request.flag("one-shot")))
+            guard request.flags.contains("stream") else {
+                return .json(stats.sample(isAtOnce: request.flags.contains("one-shot")))
             }
             return stream("application/json", stats.send)
         default: return DockerAPI.unknown
@@ -136,10 +133,10 @@ package struct DockerAPI {
         return found.count == 1 ? found[0] : nil
     }
 
-    static func list(_ all: [DockerContainer], _ request: HTTPRequest) throws(Complaint) -> JSON {
-        let filters = try DockerFilters(request.query["filters"], known: DockerFilters.ofContainers)
-        let limit = request.query["limit"].flatMap { Int($0) }.flatMap { $0 > 0 ? $0 : nil }
-        let showsAll = request.flag("all") || filters.namesState || limit != nil
+    static func list(_ all: [DockerContainer], _ request: DockerRequest) -> JSON {
+        let filters: DockerFilters = request.filters
+        let limit: Int? = request.limit
+        let showsAll = request.flags.contains("all") || filters.namesState || limit != nil
         let shown = all.filter {
             (showsAll || [.running, .restarting].contains($0.state)) && filters.admits($0)
         }

@@ -3,13 +3,15 @@
 import HostSupport
 import Workloads
 
-struct DockerFilters {
-    private var values: [String: [String]] = [:]
+struct DockerFilters: Equatable {
+    private(set) var values: [String: [String]] = [:]
 
     static let ofContainers: Set<String> = [
         "id", "name", "label", "status", "health", "ancestor", "network", "exited",
     ]
     static let ofEvents: Set<String> = ["type", "event", "container", "label", "image"]
+
+    init(values: [String: [String]]) { self.values = values }
 
     init(_ text: String?, known: Set<String>) throws(Complaint) {
         guard let text, !text.isEmpty else { return }

@@ -16,19 +16,20 @@ struct DockerLogs {
     private let since: Int?
     private let until: Int?
 
-    init(_ request: HTTPRequest, of container: DockerContainer, among all: [DockerContainer])
+    init(_ request: DockerRequest, of container: DockerContainer, among all: [DockerContainer])
         throws(Complaint)
     {
         self.container = container
         hasSiblings = container.siblings(among: all).count > 1
-        streams = ["stdout", "stderr"].filter(request.flag)
+        streams = ["stdout", "stderr"].filter(request.flags.contains)
         guard !streams.isEmpty else {
             throw Complaint("no stream is chosen", fix: "add stdout=1 or stderr=1")
         }
-        (since, until) = (try request.time("since"), try request.time("until"))
-        hasTimes = request.flag("timestamps")
-        follows = request.flag("follow") && until == nil
-        tail = request.query["tail"].flatMap { Int($0) }.flatMap { $0 >= 0 ? $0 : nil }
+        since = request.since
+        until = request.until
+        hasTimes = request.flags.contains("timestamps")
+        follows = request.flags.contains("follow") && until == nil
+        tail = request.tail
     }
 
     private struct ClientGone: Error {}
@@ -78,21 +79,5 @@ struct DockerLogs {
     /// - Parameter kind: 1 and 2 for the program's streams, 3 for an error of the engine.
     private static func frame(_ kind: UInt8, _ bytes: [UInt8]) -> [UInt8] {
         [kind, 0, 0, 0] + withUnsafeBytes(of: UInt32(bytes.count).bigEndian, Array.init) + bytes
-    }
-}
-
-extension HTTPRequest {
-    /// As docker reads a truth value.
-    func flag(_ name: String) -> Bool {
-        !["", "0", "no", "false", "none"].contains(query[name]?.lowercased() ?? "")
-    }
-
-    /// Milliseconds since 1970 of `1767225600.5` or an RFC 3339 time in UTC; nil where none is given.
-    func time(_ name: String) throws(Complaint) -> Int? {
-        guard let text = query[name], !text.isEmpty else { return nil }
-        guard let seconds = Double(text) ?? WallClock.seconds(rfc3339: text).map(Double.init),
-            abs(seconds) < 1e11
-        else { throw Complaint("\(name)=\(text) is no time", fix: "give seconds since 1970") }
-        return seconds > 0 ? Int((seconds * 1_000).rounded(.up)) : nil
     }
 }

@@ -13,10 +13,8 @@ package struct HTTPRequest: Equatable {
     /// By their names in lower case.
     package private(set) var headers: [String: String] = [:]
 
-    package var isReading: Bool { method == "GET" || method == "HEAD" }
-
     /// - Parameter head: all lines before the empty one.
-    init?(parsing head: [UInt8]) {
+    package init?(parsing head: [UInt8]) {
         let message = HTTPMessageHead(parsing: head)
         guard let request = message.request, request.target.utf8.first == UInt8(ascii: "/") else {
             return nil
@@ -52,5 +50,21 @@ package struct HTTPRequest: Equatable {
             }
         }
         return String(decoding: plain, as: UTF8.self)
+    }
+}
+
+extension HTTPRequest: ParsedRequest {
+    package var item: CBOR {
+        .array([
+            .text(method), .texts(path), .members(query, as: CBOR.text), .members(headers, as: CBOR.text),
+        ])
+    }
+
+    package init(item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, count: 4)
+        method = try fields.text(0)
+        path = try fields.texts(1)
+        query = try fields.members(2, as: \.asText)
+        headers = try fields.members(3, as: \.asText)
     }
 }

@@ -4,6 +4,7 @@
 //
 //   Each connection has a process of its own, which answers one request and ends. So a slow client, a long stream or a crash
 //   holds up nobody else, and the memory of an answer is given back with it. These processes end with the server.
+//   They never parse the client's bytes themselves: see `ConfinedParser`.
 
 import Glibc
 import Primitives
@@ -27,12 +28,13 @@ package struct HTTPServer {
     }
 
     /// How long a client may take for its request.
-    private static let timeoutSeconds: UInt32 = 5
+    private static let timeoutSeconds: Int = 5
     /// Processes that only refuse.
     private static let refusalsMaximum = 8
 
     /// - Parameter respond: returns nil where it has written to the connection itself.
-    package func serveRequests(_ respond: (HTTPRequest, Int32) -> HTTPResponse?) -> Never {
+    package func serveRequests<Request: ParsedRequest>(_ respond: (Request, Int32) -> HTTPResponse?) -> Never
+    {
         serve { connection in HTTPServer.answer(connection) { respond($0, connection) } }
     }
 
@@ -64,19 +66,22 @@ package struct HTTPServer {
     }
 
     private func refuse(_ connection: Int32) {
-        HTTPServer.answer(connection) { _ in
+        HTTPServer.answer(connection) { (_: HTTPRequest) in
             .text(.unavailable, "\(connectionsMaximum) connections are open, which is the limit; close one")
         }
     }
 
-    private static func answer(_ connection: Int32, _ respond: (HTTPRequest) -> HTTPResponse?) {
+    private static func answer<Request: ParsedRequest>(
+        _ connection: Int32, _ respond: (Request) -> HTTPResponse?
+    ) {
         signal(SIGALRM, SIG_DFL)
         signal(SIGPIPE, SIG_IGN)
-        alarm(timeoutSeconds)
-        let head = HTTPMessageHead.read(from: connection, atMost: HTTPRequest.bytesMaximum)
-        alarm(0)
+        let item: CBOR? = ConfinedParser.readHead(
+            from: connection, atMost: HTTPRequest.bytesMaximum, seconds: timeoutSeconds
+        ) { Request(parsing: $0)?.item ?? .null }
+        guard let item else { return }
         Socket.setSendTimeout(milliseconds: 30_000, on: connection)
-        let request = head.flatMap { HTTPRequest(parsing: $0.lines) }
+        let request: Request? = try? Request(item: item)
         let response =
             request.map(respond) ?? .text(.badRequest, "this is not HTTP/1, or its head has more than 64 KiB")
         if let response, writeAll(connection, response.head(isStream: false)), request?.method != "HEAD" {

@@ -32,6 +32,7 @@ struct StoreRelay {
 
     static func run(_ socket: String) -> Int32 {
         guard var relay = StoreRelay(socket) else { return 1 }
+        Confinement.log(Confinement.enterAsParser())
         return relay.work()
     }
 

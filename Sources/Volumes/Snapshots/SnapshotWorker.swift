@@ -68,6 +68,7 @@ package final class SnapshotWorker {
     // MARK: The process itself
 
     package static func run(_ words: [String]) -> Never {
+        Confinement.log(Confinement.enterAsVolumeFiles())
         do {
             if words.count == 2, words[0] == "unpack" { try SnapshotUnpacking.run(words[1]) }
             if words.count > 2, words[0] == "scan" {

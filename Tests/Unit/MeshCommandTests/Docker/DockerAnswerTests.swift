@@ -1,5 +1,6 @@
 import Applications
 import Identity
+import Primitives
 import SeededInput
 import Testing
 import Workloads
@@ -47,8 +48,9 @@ import Workloads
             (#"all=1&filters={"name":["^/shop-job-1$"]}"#, ["job"]),
         ])
     func lists(query: String, services: [String]) throws {
-        let request = try #require(HTTPRequest(parsing: Array("GET /containers/json?\(query) HTTP/1.1".utf8)))
-        let list = try DockerAPI.list([try Self.container(), try Self.container("job", .exited)], request)
+        let request = try #require(
+            DockerRequest(parsing: Array("GET /containers/json?\(query) HTTP/1.1".utf8)))
+        let list = DockerAPI.list([try Self.container(), try Self.container("job", .exited)], request)
         #expect(list.list.compactMap { $0["Labels"]["com.docker.compose.service"].text } == services)
     }
 
@@ -80,12 +82,14 @@ import Workloads
     private static let property: Mutations.Property = (
         "http-request",
         { bytes in
-            guard let request = HTTPRequest(parsing: bytes),
+            guard let request = HTTPRequest(parsing: bytes), let docker = DockerRequest(parsing: bytes),
                 let name = try? WorkloadName(namespace: "shop", name: "web")
             else { return }
             let container = DockerContainer(Slot(name))
-            _ = try? DockerAPI.list([container], request)
-            _ = try? DockerLogs(request, of: container, among: [])
+            precondition((try? HTTPRequest(item: CBOR(canonical: request.item.encoded()))) == request)
+            precondition((try? DockerRequest(item: CBOR(canonical: docker.item.encoded()))) == docker)
+            _ = DockerAPI.list([container], docker)
+            _ = try? DockerLogs(docker, of: container, among: [])
             _ = PageAccess.namesLoopback(request)
             if case .logs(let workload)? = PageReport("logs", about: request.query["name"]) {
                 precondition(!"\(workload)".hasPrefix("-") && !"\(workload)".contains("*"))

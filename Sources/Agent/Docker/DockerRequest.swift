@@ -1,0 +1,88 @@
+// A request to the Docker API, with its parameters parsed. Pure.
+
+import HostSupport
+import Primitives
+
+struct DockerRequest: ParsedRequest, Equatable {
+    let method: String
+    /// Without the API's version.
+    private(set) var path: [String]
+    /// The known parameters that are true.
+    private(set) var flags: [String]
+    let limit: Int?
+    let tail: Int?
+    /// In milliseconds since 1970.
+    private(set) var since: Int?
+    private(set) var until: Int?
+    private(set) var filters = DockerFilters(values: [:])
+    /// The message for a parameter that is wrong.
+    private(set) var problem: String?
+
+    /// In milliseconds since 1970. Later times could overflow.
+    fileprivate static let timeMaximum: Int = 100_000_000_000_000
+
+    init?(parsing head: [UInt8]) {
+        guard let request = HTTPRequest(parsing: head) else { return nil }
+        method = request.method
+        path = request.path
+        if let first = path.first, first.hasPrefix("v"), Double(first.dropFirst()) != nil {
+            path.removeFirst()
+        }
+        flags = ["all", "stdout", "stderr", "timestamps", "follow", "stream", "one-shot"].filter(request.flag)
+        if request.query["stream"] == nil { flags.append("stream") }
+        limit = request.query["limit"].flatMap { Int($0) }.flatMap { $0 > 0 ? $0 : nil }
+        tail = request.query["tail"].flatMap { Int($0) }.flatMap { $0 >= 0 ? $0 : nil }
+        do throws(Complaint) {
+            if path == ["containers", "json"] {
+                filters = try DockerFilters(request.query["filters"], known: DockerFilters.ofContainers)
+            } else if path == ["events"] {
+                filters = try DockerFilters(request.query["filters"], known: DockerFilters.ofEvents)
+                until = try request.time("until")
+            } else if path.first == "containers", path.last == "logs" {
+                since = try request.time("since")
+                until = try request.time("until")
+            }
+        } catch { problem = error.description }
+    }
+
+    var item: CBOR {
+        func number(_ value: Int?) -> CBOR { value.map { .unsigned(UInt64($0)) } ?? .null }
+        return .array([
+            .text(method), .texts(path), .texts(flags), number(limit), number(tail), number(since),
+            number(until),
+            .members(filters.values, as: CBOR.texts), problem.map(CBOR.text) ?? .null,
+        ])
+    }
+
+    init(item: CBOR) throws(CBORError) {
+        let fields = try CBORFields(array: item, count: 9)
+        func number(_ key: UInt64, atMost maximum: Int = .max) throws(CBORError) -> Int? {
+            fields[key] == .null ? nil : Int(try fields.unsigned(key, in: 0...UInt64(maximum)))
+        }
+        method = try fields.text(0)
+        path = try fields.texts(1)
+        flags = try fields.texts(2)
+        limit = try number(3)
+        tail = try number(4)
+        since = try number(5, atMost: DockerRequest.timeMaximum)
+        until = try number(6, atMost: DockerRequest.timeMaximum)
+        filters = DockerFilters(values: try fields.members(7) { $0.asArray?.compactMap(\.asText) })
+        problem = fields[8]?.asText
+    }
+}
+
+extension HTTPRequest {
+    /// As docker reads a truth value.
+    fileprivate func flag(_ name: String) -> Bool {
+        !["", "0", "no", "false", "none"].contains(query[name]?.lowercased() ?? "")
+    }
+
+    /// Milliseconds since 1970 of `1767225600.5` or an RFC 3339 time in UTC; nil where none is given.
+    fileprivate func time(_ name: String) throws(Complaint) -> Int? {
+        guard let text = query[name], !text.isEmpty else { return nil }
+        guard let seconds = Double(text) ?? WallClock.seconds(rfc3339: text).map(Double.init),
+            abs(seconds) < Double(DockerRequest.timeMaximum / 1_000)
+        else { throw Complaint("\(name)=\(text) is no time", fix: "give seconds since 1970") }
+        return seconds > 0 ? Int((seconds * 1_000).rounded(.up)) : nil
+    }
+}
