@@ -82,7 +82,7 @@ final class HostAgent {
         guard let connection = Socket.acceptBlocking(from: descriptors[0]) else { return }
         defer { close(connection) }
         guard connections.count < HostAgent.connectionsMaximum else { return }
-        if let child = fork("a call of another host", { try VolumeRequests.serve(connection, paths) }) {
+        if let child = fork("a call of another host", { try RequestRouter(connection, paths).serve() }) {
             connections.insert(child)
         }
     }

@@ -6,79 +6,39 @@ import HostClient
 import HostSupport
 import Placement
 import Primitives
-import Sites
 import SystemIO
 import Volumes
 import Workloads
 
-struct VolumeRequests {
+final class VolumeRequests {
     private let link: HostLink
     private let paths: MeshPaths
     private let own: HostPeer
-    private let hosts: DomainHosts
+    let hosts: DomainHosts
     /// To the host that a move goes to, kept from the first pass for the last one.
     private var target: HostLink?
     /// See `MoveStop`.
     private var resumptions: [[UInt8]] = []
 
-    static func serve(_ connection: Int32, _ paths: MeshPaths) throws {
-        let link = try HostLink(connection, isCaller: false, paths)
-        var requests: VolumeRequests?
-        link.stream.setTimeout(seconds: HostLink.workSeconds)
-        defer { requests?.resume() }
-        while let bytes = try? link.receive(atMost: HostMessage.bytesMaximum) {
-            do {
-                if case .query(let query) = try HostMessage(canonical: bytes) {
-                    return try QueryServer(link, paths).serve(try HostQuery(query))
-                }
-                var current = try requests ?? VolumeRequests(link, paths)
-                defer { requests = current }
-                try link.send(try current.answer(try HostMessage(canonical: bytes)))
-                link.stream.setTimeout(seconds: HostLink.workSeconds)
-            } catch {
-                requests?.resume()
-                try link.send(.refused(what: Complaint(error).what, fix: Complaint(error).fix))
-                // The caller may still be sending blocks, and reads the reason after the last one.
-                link.stream.setTimeout(seconds: HostLink.silenceSeconds)
-                while (try? link.receive(atMost: SnapshotIndex.blockBytes)) != nil {}
-                return
-            }
-        }
-    }
-
-    private init(_ link: HostLink, _ paths: MeshPaths) throws {
+    init(_ link: HostLink, _ paths: MeshPaths) throws {
         guard let hosts = DomainHosts.ofVolumes(paths), let own = HostPeer.own(paths) else {
             throw Complaint("it doesn't hear the other hosts yet", fix: "try again")
         }
         (self.link, self.paths, self.own, self.hosts) = (link, paths, own, hosts)
     }
 
-    private mutating func resume() {
+    func resume() {
         MoveStop.resume(by: resumptions, hosts)
         resumptions = []
     }
 
-    private mutating func answer(_ request: HostMessage) throws -> HostMessage {
-        switch request {
-        case .offer(let record, let digest, let processor): try take(record, digest, processor)
-        case .renew(let volume, let host, let isLast): return try renew(try operated(volume), host, isLast)
-        case .prepare(let volume): try prepare(try operated(volume))
-        case .adopt(let volume, let time, let isLoss): try adopt(try operated(volume), time, isLoss)
-        case .hold(let volume, let orders):
-            _ = try operated(volume)
-            resumptions = orders
-        case .drop(let volume): try drop(volume)
-        case .log(let volume): try HeldLog.receive(volume, over: link, paths)
-        case .key(let volume):
-            return try BackupKey.answer(to: link.peer, for: try hosts.group(withVolume: volume), paths)
-        case .repository(let volume, let id): try HeldRepository.serve(volume, keyID: id, over: link, hosts)
-        case .sites(let bytes): return try SiteExchange.answer(bytes, from: link.peer, paths)
-        case .query, .bytes, .done, .more, .blocks, .renewed, .refused: throw HostMessage.unexpected
-        }
-        return .done
+    /// Keeps the orders that `resume` sends.
+    func hold(_ orders: [[UInt8]], for volume: String) throws {
+        _ = try operated(volume)
+        resumptions = orders
     }
 
-    private func operated(_ volume: String) throws -> VolumeGroup {
+    func operated(_ volume: String) throws -> VolumeGroup {
         let group = try hosts.group(withVolume: volume)
         guard link.peer.mayOperate(group.workloads) || link.peer.host == own.host else {
             throw Complaint(
@@ -96,7 +56,7 @@ struct VolumeRequests {
 
     // MARK: The holder of a copy
 
-    private func take(_ record: VolumeRecord, _ digest: [UInt8], _ processor: String) throws {
+    func take(_ record: VolumeRecord, _ digest: [UInt8], _ processor: String) throws {
         var record = record
         record.ownClock = record.sourceClock == 0 ? 0 : VolumeRecords.clock
         let group = try hosts.group(withVolume: record.volumes.first ?? "")
@@ -143,7 +103,7 @@ struct VolumeRequests {
         }
     }
 
-    private func prepare(_ group: VolumeGroup) throws {
+    func prepare(_ group: VolumeGroup) throws {
         try refuseUninvited(group)
         for member in group.members {
             let described = member.spec.paths.filter { !$0.hasPrefix("/") }
@@ -159,7 +119,7 @@ struct VolumeRequests {
         }
     }
 
-    private func adopt(_ group: VolumeGroup, _ time: UInt64, _ isLoss: Bool) throws {
+    func adopt(_ group: VolumeGroup, _ time: UInt64, _ isLoss: Bool) throws {
         try refuseUninvited(group)
         let records = VolumeRecords(paths: paths)
         guard let record = records.copies(of: group.volumes).first, record.time >= time else {
@@ -173,7 +133,7 @@ struct VolumeRequests {
         }
     }
 
-    private func drop(_ volume: String) throws {
+    func drop(_ volume: String) throws {
         let peer: HostPeer = link.peer
         let home = (try? hosts.group(withVolume: volume))?.home
         for record in VolumeRecords(paths: paths).copies(of: [volume]) {
@@ -191,7 +151,7 @@ struct VolumeRequests {
 
     // MARK: The home
 
-    private mutating func renew(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
+    func renew(_ group: VolumeGroup, _ host: String, _ isLast: Bool) throws -> HostMessage {
         guard group.home == own.host else {
             throw Complaint("its order has \(group.title) on \(group.home)", fix: "try again")
         }

@@ -1,0 +1,67 @@
+// Serves one connection of another host, and hands each request to the code for its subject.
+
+import HostClient
+import HostSupport
+import Sites
+import SystemIO
+import Volumes
+import Workloads
+
+final class RequestRouter {
+    private let link: HostLink
+    private let paths: MeshPaths
+    /// Made at the first request that isn't a query: only queries are answered before this host hears its domain.
+    private var volumes: VolumeRequests?
+
+    /// Returns once the caller has proved its host.
+    init(_ connection: Int32, _ paths: MeshPaths) throws {
+        link = try HostLink(connection, isCaller: false, paths)
+        self.paths = paths
+    }
+
+    func serve() throws {
+        link.stream.setTimeout(seconds: HostLink.workSeconds)
+        defer { volumes?.resume() }
+        while let bytes = try? link.receive(atMost: HostMessage.bytesMaximum) {
+            do {
+                let request = try HostMessage(canonical: bytes)
+                if case .query(let query) = request {
+                    return try QueryServer(link, paths).serve(try HostQuery(query))
+                }
+                try link.send(try answer(request))
+                link.stream.setTimeout(seconds: HostLink.workSeconds)
+            } catch { return try refuse(Complaint(error)) }
+        }
+    }
+
+    private func answer(_ request: HostMessage) throws -> HostMessage {
+        let volumes: VolumeRequests = try self.volumes ?? VolumeRequests(link, paths)
+        self.volumes = volumes
+        switch request {
+        case .offer(let record, let digest, let processor): try volumes.take(record, digest, processor)
+        case .renew(let volume, let host, let isLast):
+            return try volumes.renew(volumes.operated(volume), host, isLast)
+        case .prepare(let volume): try volumes.prepare(volumes.operated(volume))
+        case .adopt(let volume, let time, let isLoss):
+            try volumes.adopt(volumes.operated(volume), time, isLoss)
+        case .hold(let volume, let orders): try volumes.hold(orders, for: volume)
+        case .drop(let volume): try volumes.drop(volume)
+        case .log(let volume): try HeldLog.receive(volume, over: link, paths)
+        case .key(let volume):
+            return try BackupKey.answer(to: link.peer, for: volumes.hosts.group(withVolume: volume), paths)
+        case .repository(let volume, let id):
+            try HeldRepository.serve(volume, keyID: id, over: link, volumes.hosts)
+        case .sites(let bytes): return try SiteExchange.answer(bytes, from: link.peer, paths)
+        case .query, .bytes, .done, .more, .blocks, .renewed, .refused: throw HostMessage.unexpected
+        }
+        return .done
+    }
+
+    private func refuse(_ reason: Complaint) throws {
+        volumes?.resume()
+        try link.send(.refused(what: reason.what, fix: reason.fix))
+        // The caller may still be sending blocks, and reads the reason after the last one.
+        link.stream.setTimeout(seconds: HostLink.silenceSeconds)
+        while (try? link.receive(atMost: SnapshotIndex.blockBytes)) != nil {}
+    }
+}
