@@ -22,13 +22,13 @@ package enum StandbyImages {
 
     package static func fetch(for spec: WorkloadSpec, _ paths: MeshPaths) throws {
         for name in missing(for: spec, paths) {
-            let ordered = "\(MeshPaths.orderedImageName)=\(spec.images.text)"
-            let run = try ToolRun.run([
-                "env", ordered, try ProgramSearch.installed(), "image", "pull", "--", name.full,
-            ])
-            guard run.hasSucceeded else {
+            let store = ImageStore(paths: paths)
+            do throws(Complaint) {
+                _ = try store.bringFromAnywhere(ImageSource(of: name), as: name, ordered: spec.images)
+                try store.clean()
+            } catch {
                 throw Complaint(
-                    "it can't get the image \(name.familiar): \(ImageTrouble.lastWords(run.complaints))",
+                    "it can't get the image \(name.familiar): \(error.what)",
                     fix: "import it there: mesh image import")
             }
         }

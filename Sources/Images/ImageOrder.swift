@@ -4,18 +4,20 @@ import Glibc
 import HostClient
 import HostSupport
 import Identity
-import Images
 import Workloads
 
 extension ImageStore {
     /// From its registry, or from another host of the domain: that comes first for a launch that was told which image it is
     /// to run, and else where the registry fails.
+    ///
+    /// - Parameter ordered: the digests in an order; by default those in a launch's environment.
     package func bringFromAnywhere(
-        _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil
+        _ source: ImageSource, as name: ImageName, login: RegistryLogin? = nil, ordered: ImageDigests? = nil
     ) throws(Complaint) -> StoredImage {
         var others = source
         var why = ""
-        let told = getenv(MeshPaths.orderedImageName).map { ImageDigests(parsing: String(cString: $0)) }
+        let told =
+            ordered ?? getenv(MeshPaths.orderedImageName).map { ImageDigests(parsing: String(cString: $0)) }
         if let ordered = told?[name] {
             if let pinned = image(name, digest: ordered) { return pinned }
             others.domain = DomainImages(ordered, paths)
