@@ -64,10 +64,8 @@ package struct HTTPStream {
 
     package func end() { _ = writeAll(connection, Array("0\r\n\r\n".utf8)) }
 
-    /// Waits until the time is over or a descriptor can be read; false as soon as the client has gone.
-    package func wait(milliseconds: Int = -1, for source: Int32 = -1) -> Bool {
-        var polled = [Poll.Source(connection, events: 0), .input(source)]
-        Poll.wait(for: &polled, milliseconds: milliseconds)
-        return !polled[0].isReady
+    /// Waits until the time is over; false as soon as the client has gone.
+    package func wait(milliseconds: Int) -> Bool {
+        Poll.wait(for: Poll.Source(connection, events: 0), milliseconds: milliseconds) != .ready
     }
 }

@@ -88,6 +88,7 @@ struct DockerAPITests {
             let script = try mesh.write(DockerAPITests.client, to: "client.py")
             let client = try mesh.start(["/usr/bin/python3", script, socket], as: "client")
             try await client.says("listens")
+            try await mesh.awaitConfinedParser(of: "docker-api", at: socket)
             if let docker = Installed.path(of: "docker") {
                 let listed = try await mesh.host(docker, "-H", "unix://" + socket, "logs", "front")
                 #expect(listed.output == "out\n" && listed.error == "err\n", "\(listed)")
