@@ -37,6 +37,7 @@ final class HostAgent {
     private var host = ""
     /// Nil while this host is alone.
     private var socket: HostSocket?
+    private let caller = SharedCaller(.current())
     private var jobs: [String: Job] = [:]
     private var connections: Set<pid_t> = []
     /// Since when each `HomeChange` has been due, by its title.
@@ -59,16 +60,18 @@ final class HostAgent {
     private func serve() throws {
         var looksAt = 0
         while true {
-            var polled = descriptors.map(Poll.Source.input)
+            var polled = (descriptors + [caller.requests]).map(Poll.Source.input)
             Poll.wait(for: &polled, milliseconds: max(0, looksAt - monotonicMilliseconds()))
             guard !polled[1].isReady else {
                 throw Complaint("mesh/agent-\(host) has ended", fix: "it is started again")
             }
             reap()
             if polled[0].isReady { accept() }
+            if polled[2].isReady { caller.serveRequest() }
             guard monotonicMilliseconds() >= looksAt else { continue }
             looksAt = monotonicMilliseconds() + HostAgent.lookMilliseconds
             _ = socket?.launch.news()
+            caller.releaseIfStale()
             // The host has left its domain.
             if socket != nil, ImageHost.ownName(paths) != host { return }
             do { try look() } catch { HostAgent.log("volumes", error) }
@@ -90,6 +93,7 @@ final class HostAgent {
     private func fork(_ subject: String, _ body: () throws -> Void) -> pid_t? {
         ChildProcess.fork(parentDeathSignal: SIGKILL) {
             for descriptor in descriptors { close(descriptor) }
+            caller.enterJob()
             do { try body() } catch {
                 HostAgent.log(subject, error)
                 return 1

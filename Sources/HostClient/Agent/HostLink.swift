@@ -59,15 +59,26 @@ package final class HostLink {
     package private(set) var stream: FramedStream
     package private(set) var peer: HostPeer!
     private var transport: NoiseTransport
-    private var socket: HostSocket?
+    /// Keeps the workload alive that carries the link.
+    private var carrier: AnyObject?
     private let isCaller: Bool
     /// The peer's issuer's, then its operator's key's.
     private var proved: [Certificate] = []
 
+    /// A job of the agent calls through the `SharedCaller`. Without that, the link gets a workload of its own.
     package convenience init(to host: String, _ paths: MeshPaths) throws {
-        let socket = try HostSocket(calling: [host], paths)
-        try self.init(try socket.dial(host), to: host, paths)
-        self.socket = socket
+        let loan = SharedCaller.Loan(for: host)
+        var isConnected: Bool = false
+        defer { if !isConnected { loan?.reportFailure() } }
+        if let connection = try loan?.dial() {
+            try self.init(connection, to: host, paths)
+            carrier = loan
+        } else {
+            let socket = try HostSocket(calling: [host], paths)
+            try self.init(try socket.dial(host), to: host, paths)
+            carrier = socket
+        }
+        isConnected = true
     }
 
     /// - Parameter descriptor: is closed with the link.

@@ -27,24 +27,31 @@ package final class HostSocket {
     /// At which other hosts call this one: `mesh/agent-HOST`.
     package init(listeningAs host: String, _ paths: MeshPaths) throws {
         let options = ["--serve", "\(HostSocket.port)", "--accept", HostSocket.caller]
-        launch = try HostSocket.start("mesh/\(HostSocket.prefix)\(host)", options, [], paths, tries: 3)
+        launch = try HostSocket.awaited {
+            try HostSocket.launch("mesh/\(HostSocket.prefix)\(host)", options, [], paths)
+        }
         descriptor = try HostSocket.receive(from: launch.channel, milliseconds: 20_000)
     }
 
     /// One sidecar for calls to all these hosts.
     package init(calling hosts: [String], _ paths: MeshPaths) throws {
-        let options = hosts.flatMap { ["--call", "mesh/\(HostSocket.prefix)\($0):\(HostSocket.port)"] }
-        launch = try HostSocket.start(HostSocket.caller, options, ["call"], paths, tries: 3)
+        launch = try HostSocket.awaited { try HostSocket.launchCaller(of: hosts, paths) }
     }
 
     /// A connection to one of them, which the caller closes. Children of this process may dial, too, and at once.
     ///
     /// - Parameter insists: tries again until the time is over, for a host that is just beginning to listen.
     package func dial(_ host: String, milliseconds: Int = 20_000, insists: Bool = false) throws -> Int32 {
+        try HostSocket.dial(host, over: launch.channel, milliseconds: milliseconds, insists: insists)
+    }
+
+    static func dial(_ host: String, over channel: Int32, milliseconds: Int = 20_000, insists: Bool = false)
+        throws -> Int32
+    {
         let (own, theirs) = try FramedStream.pair()
         defer { close(own.descriptor) }
         let request = [insists ? 1 : 0] + Array(host.utf8)
-        mesh_send(launch.channel, request, request.count, [theirs.descriptor], 1)
+        mesh_send(channel, request, request.count, [theirs.descriptor], 1)
         close(theirs.descriptor)
         return try HostSocket.receive(from: own.descriptor, milliseconds: milliseconds)
     }
@@ -57,17 +64,26 @@ package final class HostSocket {
         return socket
     }
 
-    /// A launch fails while mesh's executables are being touched, as by an upgrade.
-    private static func start(
-        _ name: String, _ options: [String], _ words: [String], _ paths: MeshPaths, tries: Int
-    ) throws -> ForwardLaunch {
+    /// Doesn't wait until the workload is ready.
+    static func launchCaller(of hosts: [String], _ paths: MeshPaths) throws -> ForwardLaunch {
+        try launch(caller, hosts.flatMap { ["--call", "mesh/\(prefix)\($0):\(port)"] }, ["call"], paths)
+    }
+
+    private static func launch(_ name: String, _ options: [String], _ words: [String], _ paths: MeshPaths)
+        throws -> ForwardLaunch
+    {
         let command = ["--", try ProgramSearch.installed(), verb] + words
-        let launch = try ForwardLaunch(["--name", name, "--join"] + options + command, in: paths)
+        return try ForwardLaunch(["--name", name, "--join"] + options + command, in: paths)
+    }
+
+    /// A launch fails while mesh's executables are being touched, as by an upgrade.
+    private static func awaited(tries: Int = 3, _ start: () throws -> ForwardLaunch) throws -> ForwardLaunch {
+        let launch: ForwardLaunch = try start()
         do { try launch.awaitRelay() } catch {
             launch.end()
             close(launch.complaints)
             guard tries > 1 else { throw error }
-            return try start(name, options, words, paths, tries: tries - 1)
+            return try awaited(tries: tries - 1, start)
         }
         return launch
     }
