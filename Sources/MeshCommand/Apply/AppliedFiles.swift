@@ -84,7 +84,7 @@ struct AppliedFiles {
         for file in composed { try AlertsFile.refuse(inCompose: file) }
         if !composed.isEmpty {
             let project = try AppliedCompose(
-                composed, options ?? ComposeOptions.parse([]), trustDomain: trustDomain, place: place,
+                composed, (options ?? ComposeOptions.parse([])).value, trustDomain: trustDomain, place: place,
                 runsCommands: runsCommands)
             take(project.workloads)
             compose = project
