@@ -19,7 +19,7 @@ struct LaunchPlan {
     var instance: InstanceID
     /// What the command's first word leads to.
     var executable: ExecutableImage
-    /// What its certificate says of it; nil before it is hashed, or where it can't be.
+    /// The program's digests. Root takes them early for another user; else they are taken while the sidecar loads.
     var digest: GrantedExecutable?
     var sidecar: String
     /// The workload's environment.

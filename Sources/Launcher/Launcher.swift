@@ -77,9 +77,10 @@ package enum Launcher {
             for part in plan.parts { try part.image.changes.startBeside() }
             let log = try OutputLog.make(plan)
             plan.output = log?.writers ?? []
+            plan.digest = plan.digest ?? plan.executable.granted(cache: plan.paths.cache)
             let sidecar = SidecarSupervision(
                 plan: plan, first: first, log: plan.logsToStandardError ? nil : folder.log,
-                digest: plan.digest ?? plan.executable.granted(cache: plan.paths.cache))
+                digest: plan.digest)
             RootLimits.raise(for: plan)
             let launched = try Launched(plan, signals, folder, first, log)
             return Supervisor(

@@ -20,10 +20,10 @@ enum ExecutableDigest {
         let stamp = file.stamp
         let kept =
             "\(folder)/\(stamp.device)-\(stamp.inode)-\(stamp.size)-"
-            + stamp.modified.map(String.init).joined(separator: "-")
+            + (stamp.modified + stamp.changed).map(String.init).joined(separator: "-")
         if let digest = FileBytes.read(kept), digest.count == 32 { return digest }
         guard let digest = hash(file.descriptor) else { return nil }
-        guard time(nil) - max(stamp.modified[0], stamp.modified[2]) >= settled else { return digest }
+        guard time(nil) - max(stamp.modified[0], stamp.changed[0]) >= settled else { return digest }
         do throws(LaunchFailure) {
             try Folders.make(cache, owner: geteuid(), setting: "MESH_CACHE_DIR")
             try Folders.make(folder, owner: geteuid(), setting: "MESH_CACHE_DIR")
@@ -35,7 +35,7 @@ enum ExecutableDigest {
         return digest
     }
 
-    private static func hash(_ file: Int32) -> [UInt8]? {
+    static func hash(_ file: Int32) -> [UInt8]? {
         var hash = SHA256.Incremental()
         let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: 1 << 18, alignment: 16)
         defer { buffer.deallocate() }

@@ -4,7 +4,10 @@
 //
 //   The launcher opens the command's file once, before anything else. The digest is that of the descriptor, and
 //   the workload's process executes the descriptor (execveat(2)), so that whatever is put in the file's place
-//   meanwhile isn't run. A file that is written in place meanwhile has another stamp, and isn't run either.
+//   meanwhile isn't run. A file that is written in place meanwhile isn't run either.
+//
+//   A write gives the file another stamp. A writer can restore all of the stamp but the ctime, which a new link, a
+//   rename or a chmod(2) changes as well. So a file with only another ctime is hashed again.
 //
 //   A script is no such thing: the kernel hands its interpreter a path. Its certificate has the script's digest
 //   and says which interpreter runs it, with that one's digest. Both files' stamps are compared right before the
@@ -12,7 +15,8 @@
 //
 //   A kernel before 6.14 calls a process that executes a descriptor by the descriptor's number, and pgrep(1)
 //   wouldn't find it: there a program is executed by its path, after the same comparison. So is one that is
-//   called by a link everywhere, since a descriptor knows its file's own name only.
+//   called by a link everywhere, since a descriptor knows its file's own name only. Where that path leads to
+//   another file by now, as during an upgrade, the descriptor is executed after all.
 
 import CLinuxShims
 import Glibc
@@ -41,7 +45,7 @@ struct ExecutableImage {
         _ path: SystemText, _ file: OpenFile?, find: (String) -> OpenFile?
     ) -> ExecutableImage {
         guard let file else { return ExecutableImage(path: path, file: nil, interpreter: nil) }
-        let head = file.head()
+        let head = file.head
         var interpreter: String?
         if let named = ScriptInterpreter.named(in: head) {
             interpreter = named.path
@@ -74,30 +78,33 @@ struct ExecutableImage {
     }
 
     /// Becomes the program; returns only where that fails, with the reason in errno.
-    func execute(_ arguments: CStrings, _ environment: CStrings) {
+    ///
+    /// - Parameter granted: the digests that the program's certificate names.
+    func execute(_ arguments: CStrings, _ environment: CStrings, granted: GrantedExecutable?) {
         guard let file, let here = OpenFile(path) else {
             return executePath(arguments, environment)
         }
-        guard interpreter == nil, KernelRelease.namesExecutedDescriptors, !isLink else {
-            guard file.isSame(as: here.stamp), interpreter?.file?.isUnchanged != false else {
-                errno = ESTALE
-                return
+        let isAtPath = file.matches(here.descriptor, digest: granted?.digest)
+        let isIntact =
+            if let interpreter {
+                isAtPath && interpreter.file?.isAtItsPath(digest: granted?.interpreter?.digest) != false
+            } else {
+                isAtPath || !file.isMovedLater && file.matches(file.descriptor, digest: granted?.digest)
             }
+        guard isIntact else {
+            errno = ESTALE
+            return
+        }
+        if isAtPath, interpreter != nil || !KernelRelease.namesExecutedDescriptors || isLink {
             return executePath(arguments, environment)
         }
         // The descriptor of this mount namespace, where it is the same file: through a foreign one the kernel
         // honours no set-user-ID bit.
-        let image = file.isSame(as: here.stamp) ? here.descriptor : file.descriptor
-        var status = stat()
-        guard fstat(image, &status) == 0, file.isSame(as: FileStamp(status)),
-            !file.isMovedLater || image == here.descriptor
-        else {
-            errno = ESTALE
-            return
-        }
+        let image = isAtPath ? here.descriptor : file.descriptor
         _ = mesh_execute_descriptor(image, arguments.pointers, environment.pointers)
         // Of a format whose interpreter wants a path: binfmt_misc(5).
-        if errno == ENOEXEC || errno == ENOENT { executePath(arguments, environment) }
+        guard errno == ENOEXEC || errno == ENOENT else { return }
+        if isAtPath { executePath(arguments, environment) } else { errno = ESTALE }
     }
 
     private func executePath(_ arguments: CStrings, _ environment: CStrings) {
@@ -110,15 +117,22 @@ struct FileStamp: Hashable {
     let device: UInt
     let inode: UInt
     let size: Int
+    /// The mtime and the ctime, each in seconds and nanoseconds.
     let modified: [Int]
+    let changed: [Int]
 
     init(_ status: stat) {
         device = status.st_dev
         inode = status.st_ino
         size = status.st_size
-        modified = [
-            status.st_mtim.tv_sec, status.st_mtim.tv_nsec, status.st_ctim.tv_sec, status.st_ctim.tv_nsec,
-        ]
+        modified = [status.st_mtim.tv_sec, status.st_mtim.tv_nsec]
+        changed = [status.st_ctim.tv_sec, status.st_ctim.tv_nsec]
+    }
+
+    init?(of descriptor: Int32) {
+        var status = stat()
+        guard fstat(descriptor, &status) == 0 else { return nil }
+        self.init(status)
     }
 }
 
@@ -127,6 +141,8 @@ struct OpenFile {
     let path: SystemText
     let descriptor: Int32
     let stamp: FileStamp
+    /// The first bytes, which name a script's interpreter.
+    let head: [UInt8]
     /// The program finds it at its path in another tree, where a device and a number of its own stand for it.
     let isMovedLater: Bool
 
@@ -145,19 +161,44 @@ struct OpenFile {
         self.descriptor = descriptor
         self.isMovedLater = isMovedLater
         stamp = FileStamp(status)
+        head = OpenFile.head(of: descriptor)
     }
 
-    func isSame(as other: FileStamp) -> Bool {
-        isMovedLater ? stamp.size == other.size && stamp.modified == other.modified : stamp == other
+    /// A file whose ctime changes during each of so many hashes is refused.
+    private static let hashesMaximum = 8
+
+    /// Whether a descriptor leads to this file, with the content that it had.
+    ///
+    /// - Parameter digest: nil where no certificate names one; the size and the mtime decide then.
+    func matches(_ other: Int32, digest: [UInt8]?) -> Bool {
+        for _ in 0..<OpenFile.hashesMaximum {
+            guard let current = FileStamp(of: other), looksUnwritten(current) else { return false }
+            guard current.changed != stamp.changed, let digest else { return true }
+            guard ExecutableDigest.hash(other) == digest, OpenFile.head(of: other) == head else {
+                return false
+            }
+            if FileStamp(of: other) == current { return true }
+        }
+        return false
     }
 
-    /// Whether its path still leads to it, as it was.
-    var isUnchanged: Bool {
+    /// Whether its path still leads to this file, with the content that it had.
+    func isAtItsPath(digest: [UInt8]?) -> Bool {
         var status = stat()
-        return stat(path.terminated, &status) == 0 && isSame(as: FileStamp(status))
+        guard stat(path.terminated, &status) == 0, looksUnwritten(FileStamp(status)) else { return false }
+        // The workload's user may have the right to execute the file, and none to read it.
+        if FileStamp(status).changed == stamp.changed { return true }
+        guard let here = OpenFile(path) else { return false }
+        defer { close(here.descriptor) }
+        return matches(here.descriptor, digest: digest)
     }
 
-    func head() -> [UInt8] {
+    private func looksUnwritten(_ other: FileStamp) -> Bool {
+        stamp.size == other.size && stamp.modified == other.modified
+            && (isMovedLater || stamp.device == other.device && stamp.inode == other.inode)
+    }
+
+    private static func head(of descriptor: Int32) -> [UInt8] {
         [UInt8](unsafeUninitializedCapacity: 256) { buffer, count in
             count = max(0, pread(descriptor, buffer.baseAddress, 256, 0))
         }

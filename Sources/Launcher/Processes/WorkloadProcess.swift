@@ -34,7 +34,7 @@ struct WorkloadProcess {
         for (index, stream) in plan.output.enumerated() { dup2(stream, Int32(index) + 1) }
         Descriptors.closeAll(but: [channel] + plan.executable.descriptors + plan.handed)
         signals.restore()
-        executable.execute(arguments, environment)
+        executable.execute(arguments, environment, granted: plan.digest)
         let code = errno
         Packet.send(InitReport.notExecuted(code: code).encoded(), to: channel)
         _exit(code == ENOENT ? ExitCode.notFound : ExitCode.notExecutable)
