@@ -98,11 +98,12 @@ extension Driver {
     // MARK: Listeners
 
     private func listen(_ address: IPAddress, _ port: ServicePort) {
-        guard !isGateway else { return }
-        // Its files can be read, and other replicas heard, before the workload has a network.
-        if Endpoint(address, port.port) == range.state { startState() }
-        guard let network else { return earlyListeners.append((address, port)) }
-        if Endpoint(address, port.port) == range.state { return listenForState() }
+        // A gateway has no network.
+        guard let network else { return }
+        if Endpoint(address, port.port) == range.state {
+            startState()
+            return listenForState()
+        }
         if network.datapath == .slirp { return listenInStack(address, port) }
         do {
             switch port.protocol {
@@ -116,17 +117,10 @@ extension Driver {
 
     private func unlisten(_ address: IPAddress, _ port: ServicePort) {
         guard !isGateway else { return }
-        earlyListeners.removeAll { $0 == (address, port) }
         if network?.datapath == .slirp { return unlistenInStack(address, port) }
         switch port.protocol {
         case .tcp: listeners.unlisten(Endpoint(address, port.port))
         case .udp: datagramListeners.removeValue(forKey: Endpoint(address, port.port))?.close()
         }
-    }
-
-    func openEarlyListeners() {
-        let early = earlyListeners
-        earlyListeners = []
-        for (address, port) in early { listen(address, port) }
     }
 }

@@ -62,10 +62,14 @@ extension Driver {
     var isKept: Bool { getenv(MeshPaths.instanceNumberName) != nil }
 
     /// What can't be used is never taken over, at the start or later: the last good one stays.
-    private func adopt(_ credential: Credential) {
+    func adopt(_ credential: Credential) {
         if let problem = problem(of: credential) {
             return notRenewed(
                 "the certificate that this host's issuer gave can't be used: \(problem); see mesh trust show")
+        }
+        guard network != nil || isGateway else {
+            earlyCredential = credential
+            return
         }
         if let credentials {
             credentials.renew(credential, at: Now.current().wall)

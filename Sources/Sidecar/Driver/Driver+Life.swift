@@ -108,11 +108,9 @@ extension Driver {
         do { try names.openLoopback(core.configuration, sockets: sockets) } catch {
             logger.warning("\(error)")
         }
-        openEarlyListeners()
-        if let earlyPortProxyRules { openPortProxy(earlyPortProxyRules) }
         if network.hasIPv6 { feed(.hasIPv6) }
         for port in core.configuration.servesNamed.sorted() where port.protocol == .tcp { probe(port) }
-        becomeReady()
+        if let credential = earlyCredential.take() { adopt(credential) }
     }
 
     /// The workload may run once names resolve, its configured listeners are there, peers can be reached and

@@ -20,17 +20,15 @@ extension Driver {
     }
 
     func openPortProxy(_ rules: PortProxyRules) {
-        guard network != nil || isGateway else {
-            earlyPortProxyRules = rules
-            return
-        }
         // Most workloads publish nothing: no thread and no tables for them.
         guard door != nil || !rules.entries.isEmpty else { return }
+        let lines = rules.entries.map(\.publication)
+        let unused = isGateway ? keepPorts(of: lines) : []
+        // Without a certificate the rules refuse every client, so clients wait in the kernel's queue.
+        guard credentials != nil else { return }
         do {
             let door = try self.door ?? makeDoor(isVeth: network?.datapath == .veth)
             self.door = door
-            let lines = rules.entries.map(\.publication)
-            let unused = isGateway ? keepPorts(of: lines) : []
             let sockets = lines.map { isGateway ? gatewaySockets.socket(of: $0) : publishedSocket(for: $0) }
             door.use(rules, takeDatagramSockets(lines, sockets), closing: unused)
         } catch {

@@ -115,8 +115,6 @@ final class Driver {
 
     var door: PortProxy?
     var publishedSockets: [Int32] = []
-    /// Rules that came before the namespaces.
-    var earlyPortProxyRules: PortProxyRules?
     let standIns = SharedStandIns()
     /// Whether the launch has no program.
     let isGateway: Bool
@@ -162,8 +160,9 @@ final class Driver {
     private var lastFlow: UInt64 = 0
     /// The stream whose opening the core is deciding on.
     var opening: (flow: FlowHandle, link: LinkID, stream: StreamID, lendsSocket: Bool)?
-    /// Listeners that were asked for before the namespaces were there.
-    var earlyListeners: [(IPAddress, ServicePort)] = []
+    /// The first certificate waits for the namespaces. With it peers come, and until then the sidecar can neither see
+    /// which ports are open nor deliver a flow.
+    var earlyCredential: Credential?
     /// A running program's name queries wait for the first certificate, without which the core knows no callee.
     var earlyQueries: [SidecarCore.Input] = []
 

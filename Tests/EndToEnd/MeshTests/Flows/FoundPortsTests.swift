@@ -26,6 +26,7 @@ struct FoundPortsTests {
                     name, calls: ["web"],
                     command: ["curl", "-sS", "-m", "10", "-o", "/dev/null", "http://web.mesh:\(port)/"])
             }
+            try await web.isReady()
             let first = try await get(8080)
             #expect(first.isSuccess, "\(first)")
             try await eventually("the port that opens late") { try await get(8081).isSuccess }
@@ -60,6 +61,43 @@ struct FoundPortsTests {
             #expect(dialled.isSuccess, "\(dialled)")
             let own = try await get(8080, retries: 0)
             #expect(own.ending == .exited(7), "\(own)")
+        }
+    }
+
+    /// A library for a launcher, which then makes no network until the file `go` is there.
+    private static let slowNetwork = """
+        #define _GNU_SOURCE
+        #include <sched.h>
+        #include <sys/syscall.h>
+        #include <unistd.h>
+        int unshare(int kinds) {
+            while ((kinds & CLONE_NEWNET) && access("go", F_OK) != 0) usleep(10000);
+            return syscall(SYS_unshare, kinds);
+        }
+        """
+
+    @Test(
+        "callers are refused or wait, and aren't reset, while their callee's network is being made",
+        arguments: Setting.pairs)
+    func beforeNetwork(_ setting: Setting) async throws {
+        try Skip.unlessInstalled("gcc")
+        try await Mesh.with(setting) { mesh in
+            let source = try mesh.write(FoundPortsTests.slowNetwork, to: "slow.c")
+            let built = try await mesh.host("gcc", "-shared", "-fPIC", "-o", "slow.so", source)
+            try #require(built.isSuccess, "\(built)")
+            try mesh.write("the page\n", to: "index.html")
+            let curl = ["curl", "-sSv", "-m", "40", "http://web.mesh:8080/"]
+            _ = try mesh.launch(
+                "web", serves: ["8080"], accepts: ["client", "patient"],
+                environment: ["LD_PRELOAD": mesh.work + "/slow.so"],
+                command: ["python3", "-m", "http.server", "8080"])
+            let patient = try mesh.launch("patient", calls: ["web:8080"], command: curl)
+            try await patient.says("> GET /")
+            let refused = try await mesh.run("client", calls: ["web"], command: curl)
+            #expect(refused.ending == .exited(7), "\(refused)")
+            try mesh.write("", to: "go")
+            let page = try await patient.outcome()
+            #expect(page.line == "the page", "\(page)")
         }
     }
 }

@@ -128,4 +128,27 @@ struct PublishTests {
             }
         }
     }
+
+    @Test("a client waits while a new sidecar has no certificate yet", arguments: Setting.pairs)
+    func beforeCertificate(_ setting: Setting) async throws {
+        try await Mesh.with(setting) { mesh in
+            let port = try FreePort.next()
+            let server = try mesh.launch(
+                options: ["--publish", "127.0.0.1:\(port):7000"],
+                command: try mesh.python("echo", PublishTests.echo, "0.0.0.0", "7000"))
+            try await server.says("listens")
+            let sidecar = try #require(try await server.status()["sidecar_pid"].number)
+            let node = try #require(mesh.nodeProcess())
+            let issuer = pid_t(try #require(Processes.children(of: node).first))
+            kill(issuer, SIGSTOP)
+            defer { kill(issuer, SIGCONT) }
+            kill(pid_t(sidecar), SIGKILL)
+            try await eventually("the sidecar's end") { Processes.name(of: sidecar) == nil }
+            let client = try mesh.start(["nc", "-d", "127.0.0.1", "\(port)"], as: "nc")
+            let unanswered = try await mesh.start(page(port, "-m", "2"), as: "curl").outcome()
+            #expect(unanswered.ending == .exited(28), "\(unanswered)")
+            kill(issuer, SIGCONT)
+            try await client.says("198.19.255.")
+        }
+    }
 }
