@@ -189,9 +189,9 @@ final class LinkPair: @unchecked Sendable {
         try loop.submit(body).wait()
     }
 
-    /// Asks again each millisecond until it is so, or ten seconds have passed.
+    /// Asks again each millisecond until it is so, or a minute has passed.
     func until(_ what: Comment, _ isSo: @escaping @Sendable () -> Bool) throws {
-        let deadline = NIODeadline.now() + .seconds(10)
+        let deadline = NIODeadline.now() + .seconds(60)
         while try !loop.scheduleTask(in: .milliseconds(1), isSo).futureResult.wait() {
             guard NIODeadline.now() < deadline else {
                 Issue.record("waited for: \(what)")

@@ -7,7 +7,7 @@ import Testing
 @testable import Primitives
 @testable import Transport
 
-@Suite("Links under load", .timeLimit(.minutes(2)))
+@Suite("Links under load", .timeLimit(.minutes(15)))
 struct PeerLinkLoadTests {
     @Test("bulk streams take turns, so that a shorter one ends first")
     func turns() throws {

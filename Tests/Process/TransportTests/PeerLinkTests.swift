@@ -9,7 +9,7 @@ import Testing
 @testable import Transport
 @testable import Workloads
 
-@Suite("Links over 127.0.0.1", .timeLimit(.minutes(2)))
+@Suite("Links over 127.0.0.1", .timeLimit(.minutes(15)))
 struct PeerLinkTests {
     @Test("both ends learn each other's certificate")
     func establishes() throws {

@@ -105,8 +105,11 @@ struct ApplyTests {
             let applied = try await mesh.host("mesh", "apply", bad)
             #expect(
                 applied.ending == .exited(1) && applied.error.contains("exit code 3: no luck"), "\(applied)")
+            // Restarts without a pause would be many by then.
             try await Task.sleep(for: .seconds(2))
-            let workload = try #require(try await kept("bad", mesh))
+            let workload = try await awaited("a restart") {
+                try await kept("bad", mesh).flatMap { $0["restarts"].number == 0 ? nil : $0 }
+            }
             #expect((1...8).contains(workload["restarts"].number ?? 0), "\(workload)")
             #expect(workload["last_end"].text == "exit code 3: no luck")
             #expect(try await mesh.host("mesh", "logs", "bad").output.hasPrefix("no luck\n"))
@@ -151,12 +154,15 @@ struct ApplyTests {
             let files = [
                 try config(
                     mesh, "page", command,
-                    "health: {test: \"http://localhost:8080/health\", interval: 500ms, retries: 2}"),
+                    "health: {test: \"http://localhost:8080/health\", interval: 500ms, retries: 2, start-period: 1m}"
+                ),
                 try config(
-                    mesh, "port", command, "health: {test: \"tcp://localhost:8080\", interval: 500ms}"),
+                    mesh, "port", command,
+                    "health: {test: \"tcp://localhost:8080\", interval: 500ms, start-period: 1m}"),
                 try config(
                     mesh, "word", "command: [sleep, \"1000\"]",
-                    "health: {test: \"echo no luck; test ! -e unlucky\", interval: 100ms, restart: no}"),
+                    "health: {test: \"echo no luck; test ! -e unlucky\", interval: 100ms, start-period: 1m, restart: no}"
+                ),
             ]
             let applied = try await mesh.start(["mesh", "apply"] + files, as: "apply").outcome()
             #expect(applied.isSuccess, "\(applied)")
@@ -202,7 +208,9 @@ struct ApplyTests {
             let applied = try await mesh.start(["mesh", "apply"] + files, as: "apply").outcome()
             #expect(applied.isSuccess, "\(applied)")
             #expect(applied.output.contains("migrate: has run, and ended with exit code 0"), "\(applied)")
-            #expect(try await mesh.host("mesh", "logs", "web").output == "db\nmigrated\n")
+            try await eventually("the order in the log") {
+                try await mesh.host("mesh", "logs", "web").output == "db\nmigrated\n"
+            }
             // The next runner doesn't run it again.
             kill(pid_t(try runner(mesh)), SIGKILL)
             #expect(try await kept("migrate", mesh)?["state"].text == "ended")

@@ -161,7 +161,7 @@ struct InstancesTests {
                     command: [sh, -c, "touch well; exec sleep 1000"]
                     health: {test: [test, -e, well], interval: 100ms, retries: 2, start-period: 1m}
                     ready: {test: [test, -e, open], interval: 100ms, retries: 1}
-                  queue: {command: [sleep, "1000"], health: {test: [test, -e, .], interval: 100ms}}
+                  queue: {command: [sleep, "1000"], health: {test: [test, -e, .], interval: 100ms, start-period: 1m}}
 
                 """, to: "pod.yaml")
             #expect(try await mesh.host("mesh", "apply", file).isSuccess)

@@ -107,7 +107,7 @@ struct PublishTests {
                 ] + (try mesh.python("echo", PublishTests.echo, "127.0.0.1", "7000")))
             try await server.says("listens")
             func say(_ text: String, _ port: UInt16) async throws -> Outcome {
-                let script = "(printf '\(text)'; sleep 1) | nc -w 3 127.0.0.1 \(port)"
+                let script = "printf '\(text)' | nc -N -w 20 127.0.0.1 \(port)"
                 return try await mesh.start(["sh", "-c", script], as: "nc").outcome()
             }
             let hearing = try await say("hello", told)

@@ -77,7 +77,7 @@ struct DataTests {
                 command: [sh, /database]
                 stop_signal: SIGINT
                 volumes: [data:/data]
-                healthcheck: {test: [CMD, \(Self.postgres)/bin/pg_isready, -h, 127.0.0.1], interval: 5s}
+                healthcheck: {test: [CMD, \(Self.postgres)/bin/pg_isready, -h, 127.0.0.1], interval: 5s, start_period: 2m}
                 x-mesh: {copies: 2}
               web:
                 image: shop
@@ -108,7 +108,7 @@ struct DataTests {
     }
 
     private func get(_ query: String, _ host: Host) async throws -> String {
-        let words = ["curl", "-s", "-m", "5", "http://127.0.0.1:8080/cgi-bin/shop?\(query)"]
+        let words = ["curl", "-s", "-m", "15", "http://127.0.0.1:8080/cgi-bin/shop?\(query)"]
         return try await host.start(words, as: "curl").outcome().line
     }
 

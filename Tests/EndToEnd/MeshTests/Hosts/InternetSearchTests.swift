@@ -64,7 +64,7 @@ struct InternetSearchTests {
             }
             try await web.listens(on: 8080)
             let page = try await hosts[2].launch(
-                "client", ["--call", "web"], ["curl", "-sS", "-m", "15", "http://web.mesh:8080/"]
+                "client", ["--call", "web:8080"], ["curl", "-sS", "-m", "15", "http://web.mesh:8080/"]
             ).outcome()
             #expect(page.line == "from a host that moved", "\(page)")
             // One that the others have found first has had no need of the table.

@@ -126,7 +126,9 @@ struct OneControllerTests {
             #expect(
                 broken.error.contains("on b ended with exit code 3: no config; the former version is back"),
                 "\(broken)")
-            #expect(try await b.type("logs", "web") == "one\nno config\none\n")
+            try await eventually("three starts in the log") {
+                try await b.type("logs", "web") == "one\nno config\none\n"
+            }
             #expect(try await a.mesh("ps").output.contains("the former version is back"))
 
             try await a.cutOff()
@@ -139,7 +141,9 @@ struct OneControllerTests {
                         "and on b at the same time; the change of b holds")
                 }
             }
-            #expect(try await b.type("logs", "web").hasSuffix("one\nof b\n"))
+            try await eventually("b's version in the log") {
+                try await b.type("logs", "web").hasSuffix("one\nof b\n")
+            }
         }
     }
 

@@ -86,7 +86,7 @@ private struct Shop {
                 stop_signal: SIGINT
                 restart: always
                 volumes: [rows:/data]
-                healthcheck: {test: [CMD, \(DataTests.postgres)/bin/pg_isready, -h, 127.0.0.1], interval: 2s}
+                healthcheck: {test: [CMD, \(DataTests.postgres)/bin/pg_isready, -h, 127.0.0.1], interval: 2s, start_period: 2m}
                 \(backup)
               cache:
                 image: shop

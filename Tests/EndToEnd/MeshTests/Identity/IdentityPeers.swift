@@ -39,7 +39,7 @@ enum IdentityPeer {
             idle.settimeout(None)
             try: ended["idle"] = "end" if idle.recv(1) == b"" else "byte"
             except OSError as error: ended["idle"] = type(error).__name__
-        threading.Thread(target=watch, daemon=True).start()
+        watcher = threading.Thread(target=watch, daemon=True); watcher.start()
         count = datagrams = lost = 0
         print("begun", flush=True)
         busy.settimeout(20)
@@ -66,11 +66,9 @@ enum IdentityPeer {
             time.sleep(0.002)
         if "busy" not in ended and "idle" not in ended:
             idle.sendall(b"y")
-            for _ in range(500):
-                if "idle" in ended: break
-                time.sleep(0.01)
+            watcher.join(20)
             if ended.pop("idle", None) == "byte": print("idle lives", flush=True)
-        else: time.sleep(1)
+        else: watcher.join(10)
         print("moved", count, "datagrams", datagrams, "lost", lost, "ended", dict(sorted(ended.items())), flush=True)
         """
 }

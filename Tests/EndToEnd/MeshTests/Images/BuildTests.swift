@@ -51,7 +51,9 @@ struct BuildTests {
                 return try await mesh.host("mesh", "logs", "shop/web").output
             }
             #expect(try await apply("care").hasPrefix("built with care\n"))
-            #expect(try await mesh.host("mesh", "logs", "shop/inline").output.hasPrefix("from lines\n"))
+            try await eventually("the built program's output") {
+                try await mesh.host("mesh", "logs", "shop/inline").output.hasPrefix("from lines\n")
+            }
             #expect(try await apply("haste", ["--pull"]).hasSuffix("built with haste\n"))
             #expect(try await mesh.host("mesh", "rm", "shop/*").isSuccess)
         }

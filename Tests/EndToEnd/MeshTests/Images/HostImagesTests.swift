@@ -38,14 +38,19 @@ struct HostImagesTests {
             #expect(joined.isSuccess, "\(joined)")
             let maker = ImageMaker(mesh: hosts[0].mesh)
             try await maker.add("said", ["sh", "cat", "sleep"])
-            let listed = try JSON(parsing: try await hosts[1].mesh("hosts", "--json").output).list
+            let listed = try await awaited("both hosts") { () -> [JSON]? in
+                let known = try JSON(parsing: try await hosts[1].mesh("hosts", "--json").output).list
+                return known.count == 2 ? known : nil
+            }
             func name(isOwn: Bool) -> String? {
                 for host in listed where host["own"].isTrue == isOwn { return host["host"].text }
                 return nil
             }
             let (own, inviting) = (try #require(name(isOwn: true)), try #require(name(isOwn: false)))
             try await apply(hosts[0], on: own)
-            #expect(try await hosts[1].mesh("logs", "said").output == "from the image\n")
+            try await eventually("the first image") {
+                try await hosts[1].mesh("logs", "said").output == "from the image\n"
+            }
             let digest = try #require(try await self.digest(hosts[1]))
             #expect(try await self.digest(hosts[0]) == digest)
 

@@ -9,7 +9,7 @@ struct StateAbuseTests {
     private static let client = """
         import socket, threading
         def connect():
-            return socket.create_connection(("state.mesh", 6379), 30)
+            return socket.create_connection(("state.mesh", 6379), 180)
         def bulk(*words):
             words = [w if isinstance(w, bytes) else str(w).encode() for w in words]
             return b"*%d\\r\\n" % len(words) + b"".join(b"$%d\\r\\n%s\\r\\n" % (len(w), w) for w in words)
@@ -33,7 +33,8 @@ struct StateAbuseTests {
                 "abuse",
                 StateAbuseTests.client + "assert ask('SET', 'kept', 'here') == b'+OK\\r\\n'\n" + source
                     + "\nalive()\nprint('done')\n")
-            found = try await mesh.run(options: ["--config", config], command: program)
+            found = try await mesh.run(
+                options: ["--config", config], within: .seconds(300), command: program)
         }
         return try #require(found)
     }

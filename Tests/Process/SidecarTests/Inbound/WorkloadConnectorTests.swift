@@ -29,7 +29,9 @@ struct WorkloadConnectorTests {
     @Test("a refused route is followed by the next, and the last one's refusal is the answer")
     func routes() async throws {
         let server = try LoopbackServer()
-        let closed = loopback(1, try LoopbackServer.freePort())
+        let refusing = try LoopbackServer(isOpen: false)
+        defer { withExtendedLifetime(refusing) {} }
+        let closed = refusing.endpoint
         let from = loopback(8)
         let socket = try #require(try await connect([(from, closed), (from, server.endpoint)]).socket)
         Socket.abort(socket)
@@ -40,7 +42,9 @@ struct WorkloadConnectorTests {
     @Test("the rest are tried where all the first are refused, and not before")
     func rest() async throws {
         let server = try LoopbackServer()
-        let closed = loopback(1, try LoopbackServer.freePort())
+        let refusing = try LoopbackServer(isOpen: false)
+        defer { withExtendedLifetime(refusing) {} }
+        let closed = refusing.endpoint
         let from = loopback(8)
         let rest = Asked()
         let first = try await connect([(from, server.endpoint)], rest: [(from, closed)], asked: rest)
@@ -110,9 +114,9 @@ struct WorkloadConnectorTests {
                 }
             }
             connector.start()
+            meanwhile()
             return NIOLoopBound(connector, eventLoop: loop)
         }.get()
-        meanwhile()
         let outcome = try await promise.futureResult.get()
         withExtendedLifetime(connector) { _ = close(namespaces.launcher) }
         try await group.shutdownGracefully()
@@ -134,7 +138,7 @@ final class LoopbackServer: Sendable {
 
     /// - Parameter isOpen: else the port is taken, and refuses until `open`.
     init(backlog: Int32 = 16, isOpen: Bool = true) throws {
-        socket = Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+        socket = Glibc.socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
         try #require(Socket.bind(socket, to: Endpoint(IPAddress(v4: 0x7F00_0001), 0)) == 0)
         try #require(!isOpen || listen(socket, backlog) == 0)
         endpoint = try #require(Socket.localEndpoint(of: socket))
@@ -146,5 +150,5 @@ final class LoopbackServer: Sendable {
     func accept() { _ = Glibc.accept(socket, nil, nil) }
 
     /// A port that nothing listens on.
-    static func freePort() throws -> UInt16 { try LoopbackServer().endpoint.port }
+    static func freePort() throws -> UInt16 { try LoopbackServer(isOpen: false).endpoint.port }
 }

@@ -73,8 +73,11 @@ struct DatagramTests {
             #expect(Socket.connect(workload.descriptor, to: virtual) == 0)
             workload.send("one")
             #expect(await fixture.eventually { $0.beganCount == 1 })
-            try await fixture.run { $0.outbound?.cut(.policy) }
-            workload.send("two")
+            // In one step: the source is silenced for a second, and other tests can hold up this task for longer.
+            try await fixture.run { state in
+                state.outbound?.cut(.policy)
+                workload.send("two")
+            }
             let other = DatagramSocket(0x7F00_0002)
             #expect(Socket.connect(other.descriptor, to: virtual) == 0)
             other.send("three")

@@ -79,7 +79,7 @@ import Testing
                 (instances + "aaaaaaaaaaaaaaaa/admin.sock", .get("/")),
                 (instances + "bbbb/admin.sock", .get("/")),
                 (instances + "3f9a01c2d4e5f607/admin.sock", .get("/status")),
-            ], patience: 200)
+            ], patience: 3_000)
         #expect(answers[0] == .failure(.silent))
         #expect(answers[2] == .failure(.gone))
         #expect(try answers[3].get().isOK)

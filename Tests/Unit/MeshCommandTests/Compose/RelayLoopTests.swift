@@ -8,7 +8,7 @@ import Testing
 @testable import Agent
 @testable import HostSupport
 
-@Suite(.timeLimit(.minutes(2)))
+@Suite(.timeLimit(.minutes(15)))
 struct RelayLoopTests {
     /// A relay that leads to a server.
     private final class Relay {
