@@ -58,14 +58,26 @@ struct Preparing {
 
     /// Whether a launch's program runs: a child of its init, which is a copy of the launcher, that has executed something.
     static func hasBegun(below process: pid_t, isLauncher: Bool = true) -> Bool {
-        let children = FileBytes.read("/proc/\(process)/task/\(process)/children", limit: 4096) ?? []
-        return String(decoding: children, as: UTF8.self).split(separator: " ").contains { child in
-            guard let child = pid_t(child), let line = FileBytes.read("/proc/\(child)/comm", limit: 64) else {
-                return false
-            }
-            let name = String(decoding: line.dropLast(), as: UTF8.self)
-            return name == "mesh-launch" || isLauncher && name == "init"
+        children(of: process).contains { child, name in
+            name == "mesh-launch" || isLauncher && name == "init"
                 ? hasBegun(below: child, isLauncher: false) : !isLauncher && !before.contains(name)
+        }
+    }
+
+    /// Whether a program that had begun is gone, and its launcher only cleans up.
+    static func hasEnded(below launcher: pid_t) -> Bool {
+        !children(of: launcher).contains { child, name in
+            (name == "mesh-launch" || name == "init") && !children(of: child).isEmpty
+        }
+    }
+
+    private static func children(of process: pid_t) -> [(process: pid_t, name: String)] {
+        let children = FileBytes.read("/proc/\(process)/task/\(process)/children", limit: 4096) ?? []
+        return String(decoding: children, as: UTF8.self).split(separator: " ").compactMap { child in
+            guard let child = pid_t(child), let line = FileBytes.read("/proc/\(child)/comm", limit: 64) else {
+                return nil
+            }
+            return (child, String(decoding: line.dropLast(), as: UTF8.self))
         }
     }
 

@@ -83,6 +83,8 @@ package struct InstanceSupervisor: Sendable {
     package internal(set) var kept: [Slot: Kept] = [:]
     /// Launches whose program is known to run, and since when.
     package var begun: [Int32: MonotonicTime] = [:]
+    /// Launches whose program was still there after `Limits.startedSpan`.
+    var lasting: Set<Int32> = []
     /// Slots that aren't started now, since their needs aren't met.
     package var held: Set<Slot> = []
     /// Whether nothing is started any more, since the host ends.

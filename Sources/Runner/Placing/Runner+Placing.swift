@@ -11,11 +11,14 @@ extension Runner {
     /// Has the placers decide, and the keeper follow, until nothing more is to be done now.
     func settle() {
         if let replacement = placing?.replacement { standDown(for: replacement) }
+        keeper.lasting.formIntersection(keeper.begun.keys)
         // An order that can't be followed comes again and again.
         for _ in 0..<4 {
             let now = MonotonicTime.current()
             for entry in keeper.kept.values {
-                if case .running(let process, _) = entry.phase { noteBegin(process) }
+                guard case .running(let process, _) = entry.phase else { continue }
+                noteBegin(process)
+                confirmBegin(process, at: now)
             }
             keepGateway(at: now)
             tendLeases(at: now)
@@ -84,6 +87,18 @@ extension Runner {
             instances.orders(of: process) != nil
         else { return }
         keeper.begun[process] = MonotonicTime.current()
+    }
+
+    /// A launcher outlives its program, by seconds on a busy host. That time mustn't count as a good start.
+    private func confirmBegin(_ process: pid_t, at now: MonotonicTime) {
+        guard let begun = keeper.begun[process], begun + Limits.startedSpan <= now,
+            !keeper.lasting.contains(process)
+        else { return }
+        if Preparing.hasEnded(below: process), instances.configuration(of: process)?.isGateway != true {
+            keeper.begun[process] = now
+        } else {
+            keeper.lasting.insert(process)
+        }
     }
 
     // MARK: Starts
