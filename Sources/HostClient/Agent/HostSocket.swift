@@ -76,14 +76,12 @@ package final class HostSocket {
         return try ForwardLaunch(["--name", name, "--join"] + options + command, in: paths)
     }
 
-    /// A launch fails while mesh's executables are being touched, as by an upgrade.
     private static func awaited(tries: Int = 3, _ start: () throws -> ForwardLaunch) throws -> ForwardLaunch {
         let launch: ForwardLaunch = try start()
         do { try launch.awaitRelay() } catch {
             launch.end()
             close(launch.complaints)
-            guard tries > 1 else { throw error }
-            return try awaited(tries: tries - 1, start)
+            throw error
         }
         return launch
     }
