@@ -304,8 +304,9 @@ let testTargets: [Target] = [
     tests(
         "EndToEnd/MeshTests", ["Simulator"],
         exclude: [
-            "Control/otlp-collector.py", "Control/browse.py", "Datapaths/probe-client.py",
-            "Datapaths/probe-server.py",
+            "OneHost/Control/otlp-collector.py", "OneHost/Control/browse.py",
+            "OneHost/Datapaths/probe-client.py",
+            "OneHost/Datapaths/probe-server.py",
         ]),
 
     probe(

@@ -6,7 +6,8 @@ import Testing
 @Suite(.scheduled)
 struct WireClientTests {
     private static let client = URL(filePath: #filePath).deletingLastPathComponent()
-        .appending(path: "../../../Conformance/WireClient/client.py").standardized.path(percentEncoded: false)
+        .appending(path: "../../../../Conformance/WireClient/client.py").standardized.path(
+            percentEncoded: false)
 
     @Test("a client made from the page on the wire gets a page, and a name that isn't accepted a refusal")
     func fetches() async throws {

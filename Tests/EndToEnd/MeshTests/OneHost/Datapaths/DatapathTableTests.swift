@@ -44,7 +44,7 @@ struct DatapathTableTests {
 
     // MARK: The file
 
-    private static let file = URL(filePath: #filePath).appending(path: "../../../../../docs/DATAPATHS.md")
+    private static let file = URL(filePath: #filePath).appending(path: "../../../../../../docs/DATAPATHS.md")
         .standardized
     private static let (opening, closing) = ("<!-- table: begin -->\n", "\n<!-- table: end -->")
 
