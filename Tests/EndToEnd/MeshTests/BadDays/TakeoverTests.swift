@@ -116,6 +116,10 @@ struct TakeoverTests {
                 "mount", "-t", "tmpfs", "-o", "size=96m,mode=700,uid=\(user.uid)", "mesh-test", disk,
             ])
             defer { umount2(disk, Int32(MNT_DETACH)) }
+            // Made before any snapshot. Later it could get the inode of a journal that SQLite has removed, and then it would
+            // count as a changed file, whose blocks `isUnderWay` doesn't see.
+            let large: String = a.mesh.state + "/large"
+            try await a.succeed(["touch", large])
             try await bank.join(b)
             try await eventually("a copy, with its image", within: Self.slow) {
                 let images = try await bank.type(b, "image", "list")
@@ -133,8 +137,8 @@ struct TakeoverTests {
             ]
             try await a.succeed(rate + ["4mbit"])
             try await a.succeed([
-                "sh", "-c", "head -c 40M /dev/urandom >$0/large; chown --reference $0 $0/large",
-                bank.folder(on: a) + "/data",
+                "sh", "-c", "head -c 40M /dev/urandom >$1; chown --reference $0 $1; mv $1 $0/large",
+                bank.folder(on: a) + "/data", large,
             ])
             func isUnderWay() async throws -> Bool {
                 try await b.mesh.host("find", disk + "/.snapshots", "-path", "*/files/*", "-size", "+1500k")
