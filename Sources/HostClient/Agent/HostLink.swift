@@ -153,11 +153,11 @@ package final class HostLink {
 
     /// The certificates whose keys have signed this very body.
     static func certificates(in proofs: [UInt8], signing body: [UInt8]) -> [Certificate] {
-        guard case .array(let items)? = try? CBOR(canonical: proofs) else { return [] }
+        guard let items = try? CBOR(canonical: proofs).asArray else { return [] }
         return items.prefix(2).compactMap { item in
-            guard case .array(let parts) = item, parts.count == 2, case .bytes(let first) = parts[0],
-                case .bytes(let second) = parts[1], let certificate = try? Certificate(canonical: first),
-                let signed = try? SignedBytes(canonical: second), signed.body == body,
+            guard let fields = try? CBORFields(array: item, count: 2),
+                let certificate = try? Certificate(canonical: fields.bytes(0)),
+                let signed = try? SignedBytes(canonical: fields.bytes(1)), signed.body == body,
                 signed.isValid(context: .volumeLink, signedBy: certificate.signingKey)
             else { return nil }
             return certificate

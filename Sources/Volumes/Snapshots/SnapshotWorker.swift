@@ -56,9 +56,9 @@ package final class SnapshotWorker {
     private func ask(_ request: CBOR) throws -> Outcome {
         try? stream.send(request.encoded())
         let answer = try? CBOR(canonical: try stream.receive(atMost: 1 << 16))
-        if case .unsigned(let number)? = answer, let outcome = Outcome(rawValue: number) { return outcome }
-        if case .array(let parts)? = answer, parts.count == 2, case .text(let what) = parts[0],
-            case .text(let fix) = parts[1]
+        if let outcome = answer?.asUnsigned.flatMap(Outcome.init) { return outcome }
+        if let fields = try? CBORFields(array: answer, count: 2), let what = fields[0]?.asText,
+            let fix = fields[1]?.asText
         {
             throw Complaint(what, fix: fix)
         }
@@ -87,9 +87,8 @@ package final class SnapshotWorker {
         while let request = try? CBOR(canonical: try stream.receive(atMost: 16 << 20)) {
             var answer = CBOR.unsigned(Outcome.same.rawValue)
             do {
-                if case .array(let parts) = request, case .unsigned(let deadline)? = parts.first {
-                    var mapped: Set<UInt64> = []
-                    for case .unsigned(let inode) in parts.dropFirst() { mapped.insert(inode) }
+                if let parts = request.asArray, let deadline = parts.first?.asUnsigned {
+                    let mapped = Set(parts.dropFirst().compactMap(\.asUnsigned))
                     if try scan.pass(mapped: mapped, until: Int(clamping: deadline)) {
                         answer = .unsigned(Outcome.changed.rawValue)
                     }

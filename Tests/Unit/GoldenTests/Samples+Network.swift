@@ -27,42 +27,6 @@ extension Samples {
             .zone(Zone("east")), .unknown(kind: 999),
         ]
         try add("client-message", requests)
-        let status = NodeStatus(
-            processID: 1, registrations: 2, subscriptions: 3, announcements: 4, tombstones: 5,
-            certificates: 6, neighbours: 7, configurationProblem: "none")
-        let statuses = bareAndFull(status) {
-            $0.isReachable = true
-            $0.relays = [given.relay]
-            $0.relayed = 8
-            $0.seenAt = given.endpoint
-            $0.unlinked = ["b"]
-            $0.internet = with(InternetSearchStatus()) {
-                $0.problem = "slow"
-                $0.searches = 1
-                $0.answered = 2
-                $0.kept = 3
-                $0.found = 4
-                $0.met = 5
-            }
-        }
-        let hosts = bareAndFull(knownHost) {
-            $0.endpoints = [given.endpoint]
-            $0.version = "0.2.0"
-            $0.lastSeen = given.later
-            $0.isHere = true
-            $0.keyIDs = [filled(2, 16)]
-            $0.clockAhead = 30
-        }
-        let messages: [NodeMessage] = [
-            .announcement([1]), .announcement([1], age: .seconds(2)), .certificate(leaf: [1], issuer: [2]),
-            .tombstone([1]), .refused("no"), .status(statuses[0]), .status(statuses[1]),
-            .policy(.beacon([1])), .hosts(hosts), .reachable([given.endpoint]),
-            .reachable([given.endpoint], relays: [given.relay], zone: Zone("east")), .probe(port: 1),
-            .probed(port: 1, isReached: false), .probed(port: 1, isReached: true, seenAt: given.endpoint),
-            .renewal(request: [1]), .renewed(certificate: [1]), .manager(statement: [1]), .trust(sequence: 1),
-            .clock(given.time), .unknown(kind: 999),
-        ]
-        try add("node-message", messages)
         let reach: [ReachMessage] = [
             .request(route), .requested(sealed: [1], issuerKeyID: filled(2, 16), places: [given.endpoint]),
             .relayMe(
@@ -101,6 +65,46 @@ extension Samples {
                 RendezvousReport.found(nodes, under: key), .ended(key, .init(asked: 3, answered: 2, kept: 1)),
                 .knows(nodes, count: 4),
             ])
+    }
+
+    mutating func addNodeAnswers() throws {
+        let given = given
+        let status = NodeStatus(
+            processID: 1, registrations: 2, subscriptions: 3, announcements: 4, tombstones: 5,
+            certificates: 6, neighbours: 7, configurationProblem: "none")
+        let statuses = bareAndFull(status) {
+            $0.isReachable = true
+            $0.relays = [given.relay]
+            $0.relayed = 8
+            $0.seenAt = given.endpoint
+            $0.unlinked = ["b"]
+            $0.internet = with(InternetSearchStatus()) {
+                $0.problem = "slow"
+                $0.searches = 1
+                $0.answered = 2
+                $0.kept = 3
+                $0.found = 4
+                $0.met = 5
+            }
+        }
+        let hosts = bareAndFull(knownHost) {
+            $0.endpoints = [given.endpoint]
+            $0.version = "0.2.0"
+            $0.lastSeen = given.later
+            $0.isHere = true
+            $0.keyIDs = [filled(2, 16)]
+            $0.clockAhead = 30
+        }
+        let messages: [NodeMessage] = [
+            .announcement([1]), .announcement([1], age: .seconds(2)), .certificate(leaf: [1], issuer: [2]),
+            .tombstone([1]), .refused("no"), .status(statuses[0]), .status(statuses[1]),
+            .policy(.beacon([1])), .hosts(hosts), .reachable([given.endpoint]),
+            .reachable([given.endpoint], relays: [given.relay], zone: Zone("east")), .probe(port: 1),
+            .probed(port: 1, isReached: false), .probed(port: 1, isReached: true, seenAt: given.endpoint),
+            .renewal(request: [1]), .renewed(certificate: [1]), .manager(statement: [1]), .trust(sequence: 1),
+            .clock(given.time), .unknown(kind: 999),
+        ]
+        try add("node-message", messages)
     }
 
     mutating func addNodeFiles() throws {

@@ -26,6 +26,7 @@ struct Samples {
         try addJoining()
         try addPolicies()
         try addNodeMessages()
+        try addNodeAnswers()
         try addNodeFiles()
         try addSessions()
         try addWorkloads()
