@@ -118,7 +118,8 @@ final class FakeSidecar: Sendable {
     init(socket path: String, answers: [String: Reply]) {
         // Where it can't listen, every test that asks it fails.
         listener = (try? listeningSocket(path)) ?? -1
-        Thread.detachNewThread { [weak self, listener] in
+        // The thread closes a copy. After a close of the original, a second `stop` would hit another test's socket.
+        Thread.detachNewThread { [weak self, listener = fcntl(listener, F_DUPFD_CLOEXEC, 0)] in
             while case let connection = accept(listener, nil, nil), connection >= 0 {
                 self?.serve(connection, answers)
                 close(connection)
@@ -126,6 +127,8 @@ final class FakeSidecar: Sendable {
             close(listener)
         }
     }
+
+    deinit { close(listener) }
 
     /// Nobody listens any more; the socket's file stays, as after a SIGKILL.
     func stop() { shutdown(listener, Int32(SHUT_RDWR)) }

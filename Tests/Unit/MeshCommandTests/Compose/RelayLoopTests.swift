@@ -48,7 +48,8 @@ struct RelayLoopTests {
         return (listener, UInt16(bigEndian: address.sin_port))
     }
 
-    /// Serves each connection on a thread of its own, until it fails to accept.
+    /// Serves each connection on a thread of its own, until the listener is shut down. The accepting thread closes it, since
+    /// that thread could otherwise accept on another test's socket of the same number.
     private static func serve(_ answer: @escaping @Sendable (Int32) -> Void) throws -> (
         socket: Int32, port: UInt16
     ) {
@@ -60,6 +61,7 @@ struct RelayLoopTests {
                     close(client)
                 }
             }
+            close(listener)
         }
         return (listener, port)
     }
@@ -90,7 +92,7 @@ struct RelayLoopTests {
     func bulk() throws {
         // Reads to the end, and only then sends it all back.
         let server = try Self.serve { client in _ = writeAll(client, Self.readAll(client)) }
-        defer { close(server.socket) }
+        defer { shutdown(server.socket, Int32(SHUT_RDWR)) }
         let relay = try Relay(to: server.port)
         let client = try dial(relay.port)
         defer { close(client) }
@@ -106,7 +108,7 @@ struct RelayLoopTests {
             var byte: UInt8 = 0
             while recv(client, &byte, 1, 0) == 1 { send(client, [byte], 1, Int32(MSG_NOSIGNAL)) }
         }
-        defer { close(server.socket) }
+        defer { shutdown(server.socket, Int32(SHUT_RDWR)) }
         let relay = try Relay(to: server.port, connectionsMaximum: 50)
         var clients = try (0..<120).map { _ in try dial(relay.port) }
         for (number, client) in clients.enumerated() { send(client, [UInt8(number)], 1, 0) }
