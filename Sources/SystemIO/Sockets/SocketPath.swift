@@ -39,7 +39,7 @@ package struct SocketPath {
     }
 
     /// Makes a system call with the address; -1 with errno where there is none.
-    package static func withAddress(
+    static func withAddress(
         _ path: String, _ call: (UnsafePointer<sockaddr>, socklen_t) -> Int32
     ) -> Int32 {
         guard let path = SocketPath(path) else { return -1 }
@@ -52,13 +52,5 @@ package struct SocketPath {
                 call($0, socklen_t(MemoryLayout<sockaddr_un>.size))
             }
         }
-    }
-
-    package static func bind(_ socket: Int32, to path: String) -> Int32 {
-        withAddress(path) { Glibc.bind(socket, $0, $1) }
-    }
-
-    package static func connect(_ socket: Int32, to path: String) -> Int32 {
-        withAddress(path) { Glibc.connect(socket, $0, $1) }
     }
 }
