@@ -1,6 +1,5 @@
 // One instance in `mesh ps`: of this host, as its runner tells it, or of another one, from that host's status.
 
-import Deployments
 import HostClient
 import HostSupport
 import Identity

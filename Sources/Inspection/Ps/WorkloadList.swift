@@ -1,6 +1,5 @@
 // The rows of `mesh ps`: this host's instances, and the workloads that have none since they are stopped or wait.
 
-import Deployments
 import HostClient
 import HostSupport
 import Placement
