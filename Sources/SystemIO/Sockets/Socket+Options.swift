@@ -3,7 +3,6 @@
 import CLinuxShims
 import Glibc
 import Identity
-import SidecarProtocol
 
 extension Socket {
     package struct Option {

@@ -8,7 +8,6 @@
 import CLinuxShims
 import Glibc
 import Identity
-import SidecarProtocol
 
 package enum Socket {
     package enum Kind {

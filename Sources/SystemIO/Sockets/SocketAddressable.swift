@@ -2,7 +2,6 @@
 
 import Glibc
 import Identity
-import SidecarProtocol
 
 package protocol SocketAddressable {
     /// AF_UNIX, AF_INET or AF_INET6.

@@ -1,5 +1,5 @@
 import Glibc
-import SidecarProtocol
+import Identity
 import SystemIO
 import Testing
 

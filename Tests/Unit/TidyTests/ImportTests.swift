@@ -32,7 +32,7 @@ struct ImportTests {
         ("Sources/SidecarLogic/", messages),
         ("Sources/NodeLogic/", messages.union(["Overlay"])),
         ("Sources/ReplicatedState/", ["Primitives"]),
-        ("Sources/SystemIO/", ["Glibc", "CLinuxShims", "Primitives", "SidecarProtocol"]),
+        ("Sources/SystemIO/", ["Glibc", "CLinuxShims", "Primitives", "Identity"]),
         ("Sources/Transport/", nio.union(protocols)),
         ("Sources/StateFiles/", system.union(["ReplicatedState"])),
         (
@@ -112,6 +112,21 @@ struct ImportTests {
             #expect(lines.isEmpty, "\(file.path):\(lines.first ?? 0): use `package` instead of `public`")
         }
         #expect(SourceTree.text(of: "Package.swift")?.contains("Ounchecked") == false)
+    }
+
+    @Test("no library of the command prints")
+    func librariesAreSilent() {
+        // These files are the mains of child processes, which own their streams.
+        let mains = [
+            "AlertDelivery", "BackupTrial", "BlobServer", "DeviceCatalog", "HostUpgrade", "RelayLoop",
+            "SnapshotWorker", "StateRelay",
+        ]
+        for file in SourceTree.sources
+        where file.parts[1] != "MeshCommand" && !mains.contains(where: { file.parts.last == $0 + ".swift" }) {
+            for call in ["StandardOutput.write", "StandardError.write"] where file.text.contains(call) {
+                Issue.record("\(file.path): return an Answer or use Notices, in place of \(call)")
+            }
+        }
     }
 
     @Test("a main is at most 15 lines")
