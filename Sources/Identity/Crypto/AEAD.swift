@@ -166,7 +166,9 @@ package final class ChaChaPoly: AEAD {
 }
 
 extension UnsafeRawBufferPointer {
-    package static var empty: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: nil, count: 0) }
+    @inlinable package static var empty: UnsafeRawBufferPointer {
+        UnsafeRawBufferPointer(start: nil, count: 0)
+    }
 }
 
 /// Loads libcrypto now, rather than while the first large record waits. False where it is missing;

@@ -1,14 +1,17 @@
 // Reading and writing network byte order. Every read names an offset that its caller has checked against
 // the span's length; the span traps on any other, so a wrong check can't read beyond a frame.
+// The functions are inlinable because SidecarLogic calls them for each frame.
 
 extension RawSpan {
-    package func uint8(_ offset: Int) -> UInt8 { unsafeLoad(fromByteOffset: offset, as: UInt8.self) }
+    @inlinable package func uint8(_ offset: Int) -> UInt8 {
+        unsafeLoad(fromByteOffset: offset, as: UInt8.self)
+    }
 
-    package func uint16(_ offset: Int) -> UInt16 {
+    @inlinable package func uint16(_ offset: Int) -> UInt16 {
         UInt16(bigEndian: unsafeLoadUnaligned(fromByteOffset: offset, as: UInt16.self))
     }
 
-    package func uint32(_ offset: Int) -> UInt32 {
+    @inlinable package func uint32(_ offset: Int) -> UInt32 {
         UInt32(bigEndian: unsafeLoadUnaligned(fromByteOffset: offset, as: UInt32.self))
     }
 
@@ -26,22 +29,22 @@ extension RawSpan {
 }
 
 extension [UInt8] {
-    package mutating func append16(_ value: UInt16) {
+    @inlinable package mutating func append16(_ value: UInt16) {
         append(UInt8(truncatingIfNeeded: value >> 8))
         append(UInt8(truncatingIfNeeded: value))
     }
 
-    package mutating func append32(_ value: UInt32) {
+    @inlinable package mutating func append32(_ value: UInt32) {
         append16(UInt16(truncatingIfNeeded: value >> 16))
         append16(UInt16(truncatingIfNeeded: value))
     }
 
-    package mutating func append64(_ value: UInt64) {
+    @inlinable package mutating func append64(_ value: UInt64) {
         append32(UInt32(truncatingIfNeeded: value >> 32))
         append32(UInt32(truncatingIfNeeded: value))
     }
 
-    package mutating func put16(_ value: UInt16, at offset: Int) {
+    @inlinable package mutating func put16(_ value: UInt16, at offset: Int) {
         self[offset] = UInt8(truncatingIfNeeded: value >> 8)
         self[offset + 1] = UInt8(truncatingIfNeeded: value)
     }
