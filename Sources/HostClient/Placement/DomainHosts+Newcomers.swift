@@ -22,7 +22,7 @@ extension DomainHosts {
             let duration = monotonicMilliseconds() - begin
             if duration > DomainHosts.silentMilliseconds, !isTold {
                 isTold = true
-                StandardError.write(
+                Notices.send(
                     "mesh: waiting for the first status of \(names.joined(separator: ", "))\n")
             }
             return false

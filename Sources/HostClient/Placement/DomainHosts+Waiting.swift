@@ -47,7 +47,7 @@ extension DomainHosts {
                 isTold = true
                 let says = try holdup.map { (holdup) throws(Complaint) in "waits " + (try wording(of: holdup))
                 }
-                StandardError.write("mesh: \(name) \(Table.visible(says ?? "is being started"))\n")
+                Notices.send("mesh: \(name) \(Table.visible(says ?? "is being started"))\n")
             }
             return nil
         }

@@ -43,7 +43,7 @@ package struct GroupMove {
         let target = try Complaint.at(host) { try HostLink(to: host, paths) }
         try Complaint.at(host) { try target.ask(.prepare(volume: volume)) }
         let source = try Complaint.at(group.home) { try HostLink(to: group.home, paths) }
-        StandardError.write(
+        Notices.send(
             Table.visible("mesh: the data of \(group.title) is being copied to \(host)") + "\n")
         // Each pass leaves less for the time in which the service is away.
         for _ in 0..<4 {
@@ -143,7 +143,7 @@ package struct GroupMove {
             where try hosts.groups().contains(where: { $0.home == host && $0.volumes == group.volumes }) {
                 do {
                     let outcome = try GroupMove(group, to: target, hosts).carryOut()
-                    StandardError.write(Table.visible("mesh: \(group.title) \(outcome)") + "\n")
+                    Notices.send(Table.visible("mesh: \(group.title) \(outcome)") + "\n")
                     reasons = []
                 } catch { reasons.append("mesh: \(Complaint(error))") }
             }
