@@ -48,6 +48,7 @@ extension CBOR {
     package static func byteStrings(_ strings: [[UInt8]]) -> CBOR { .array(strings.map { .bytes($0) }) }
 
     /// A map whose keys are texts.
+    @specialized(where T == String)
     package static func members<T>(_ members: [String: T], as item: (T) -> CBOR) -> CBOR {
         .map(members.map { Pair(.text($0), item($1)) })
     }

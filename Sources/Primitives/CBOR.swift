@@ -70,6 +70,15 @@ extension CBOR {
             for item in items { item.encode(into: &out) }
         case .map(let pairs):
             CBOR.head(5, UInt64(pairs.count), &out)
+            // Unsigned keys sort as their encodings do, which saves a structure one allocation for each field.
+            let numbers: [UInt64] = pairs.compactMap { $0.key.asUnsigned }
+            if numbers.count == pairs.count {
+                for index in numbers.indices.sorted(by: { numbers[$0] < numbers[$1] }) {
+                    CBOR.head(0, numbers[index], &out)
+                    pairs[index].value.encode(into: &out)
+                }
+                return
+            }
             let encoded = pairs.map { (key: $0.key.encoded(), value: $0.value) }
             for pair in encoded.sorted(by: { $0.key.lexicographicallyPrecedes($1.key) }) {
                 out += pair.key

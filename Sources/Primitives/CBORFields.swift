@@ -66,11 +66,11 @@ package struct CBORFields: Sendable {
     package subscript(key: UInt64) -> CBOR? {
         get {
             if key < UInt64(elements.count) { return elements[Int(key)] }
-            return pairs.first { $0.key.asUnsigned == key }?.value
+            return pairs.indices.first { pairs[$0].key.asUnsigned == key }.map { pairs[$0].value }
         }
         set {
             precondition(elements.isEmpty, "only a map is written by keys")
-            pairs.removeAll { $0.key.asUnsigned == key }
+            if has(key) { pairs.removeAll { $0.key.asUnsigned == key } }
             if let newValue { pairs.append(CBOR.Pair(.unsigned(key), newValue)) }
         }
     }
@@ -113,7 +113,11 @@ extension CBORFields {
         return value
     }
 
-    /// An unsigned number that must fit the type asked for.
+    /// An unsigned number that must fit the type asked for. Unspecialized, the conversion is slow.
+    @specialized(where T == UInt8)
+    @specialized(where T == UInt16)
+    @specialized(where T == UInt32)
+    @specialized(where T == UInt64)
     package func integer<T: FixedWidthInteger>(
         _ key: UInt64, _ name: String? = nil, as type: T.Type = T.self
     ) throws(CBORError) -> T {
@@ -249,6 +253,7 @@ extension CBORFields {
     }
 
     /// A map whose keys are texts, and of which `parse` understands every value.
+    @specialized(where T == String)
     package func members<T>(
         _ key: UInt64, _ name: String? = nil, atMost maximum: Int = .max, as parse: (CBOR) -> T?
     ) throws(CBORError) -> [String: T] {
