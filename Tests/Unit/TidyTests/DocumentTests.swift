@@ -100,7 +100,7 @@ struct DocumentTests {
     @Test("ARCHITECTURE.md says what is in each folder of the core")
     func foldersAreExplained() throws {
         let text = try #require(SourceTree.text(of: "docs/ARCHITECTURE.md"))
-        let core = ["SidecarProtocol", "ReplicatedState"]
+        let core = ["Identity", "Workloads", "SidecarProtocol", "SidecarLogic", "ReplicatedState"]
         let folders = Set(
             SourceTree.sources.filter { $0.parts.count > 3 && core.contains($0.parts[1]) }
                 .map { "\($0.parts[1])/\($0.parts[2])" })
