@@ -116,7 +116,7 @@ let productTargets: [Target] = [
     pure("Rendezvous", ["Primitives"]),
     pure("Placement", ["Identity", "Primitives", "SidecarProtocol", "Workloads"], simulated + small),
 
-    shell("SystemIO", ["CLinuxShims", "Identity", "Primitives", "SidecarProtocol"]),
+    shell("SystemIO", ["CLinuxShims", "Identity", "Primitives"]),
     shell(
         "Transport",
         [
@@ -173,7 +173,7 @@ let productTargets: [Target] = [
     command(
         "Inspection",
         [
-            "CLinuxShims", "Deployments", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
+            "CLinuxShims", "HostClient", "HostSupport", "Identity", "Placement", "Primitives",
             "SidecarProtocol", "SystemIO", "Workloads",
         ]),
     command(
@@ -223,7 +223,7 @@ let testTargets: [Target] = [
         ]),
     tests("Unit/ReplicatedStateTests", ["Primitives", "ReplicatedState", "SeededInput"]),
     tests("Unit/RendezvousTests", ["Primitives", "Rendezvous", "SeededInput"]),
-    tests("Unit/SystemIOTests", ["Primitives", "SidecarProtocol", "SystemIO"]),
+    tests("Unit/SystemIOTests", ["Identity", "Primitives", "SystemIO"]),
     tests(
         "Unit/RunnerTests",
         ["Identity", "Placement", "Primitives", "Runner", "SeededInput", "SystemIO", "Workloads"]),
