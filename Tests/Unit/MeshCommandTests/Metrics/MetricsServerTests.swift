@@ -27,7 +27,7 @@ import Testing
     @Test(
         "an address that can't be listened on is an error with the fix",
         arguments: [
-            "9464", "localhost:9464", "127.0.0.1:0", "127.0.0.1:99999", "192.0.2.1:9464",
+            "9464", "localhost:9464", "127.0.0.1:0", "127.0.0.1:99999", "203.0.113.1:9464",
         ])
     func addresses(address: String) {
         #expect(throws: Complaint.self) { try MetricsServer(address) }
